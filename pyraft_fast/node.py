@@ -52,7 +52,7 @@ from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast._store.codes import DATABASE, KEYLESS
 from pyraft_fast._store.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
-from pyraft_fast._store.targets import worker_of
+from pyraft_fast._store.targets import table_offset_of
 from pyraft_fast.errors import (
     ConfigError,
     CrossSlot,
@@ -426,7 +426,7 @@ class RaftNode(NodeContextManager):
         """Warn of numbers as names, of bytes as text, and of tuples, which the log makes lists."""
         if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
             return
-        worker = self.worker_map.get(worker_of(target))
+        worker = self.worker_map.get(table_offset_of(target))
         name = str(words[0]).lower()
         if worker is None or name in self.machines.methods:  # a machine restores declared types
             return

@@ -13,7 +13,7 @@ from pyraft_fast._output.statistics import CommandCounts, ProcessUsage
 from pyraft_fast._server.clients.features.permissions import ClientIdentity
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast._server.groups.commands import LinkCaller
-from pyraft_fast._server.groups.local_node import ReplicaHost
+from pyraft_fast._server.groups.local_node import NodeParts
 from pyraft_fast._server.groups.siblings import Siblings
 from pyraft_fast._server.process.usage import Usage
 from pyraft_fast.machines._machines import Machines
@@ -27,7 +27,7 @@ def as_admin_host(real: RaftNode) -> AdminHost:
     return real
 
 
-def as_replica_host(real: RaftNode) -> ReplicaHost:
+def as_replica_host(real: RaftNode) -> NodeParts:
     return real
 
 

@@ -5,16 +5,16 @@
 #
 # A digest must be cheap even after an RPUSH to a list of a million elements. So a large container
 # counts only by its type, its length and, if it is ordered, both ends. The limits shrink with
-# `level`, which in this file is the depth of nesting:
+# the depth of nesting:
 #
-#     level                                        0    1    2    3
+#     depth                                        0    1    2    3
 #     digested in full up to (LIMITS)            128   16    8    4    elements
 #     otherwise, at each end of
 #         a list, tuple or Redis set (ENDS)        8    1    1    1
 #         a sorted set                             1    1    1    1
 #         a dict, hash or Python set               0    0    0    0
 #
-# A digest that starts at the level WHOLE has no such limits. Even then, an int of over 16 KiB
+# A digest that starts at the depth WHOLE has no such limits. Even then, an int of over 16 KiB
 # counts only by its ends, and a stream by a summary that differs after every change.
 #
 # Two numbers are mixed by a folded 64-by-64-bit multiplication, as in wyhash. Ordered elements are
@@ -73,7 +73,7 @@ ctypedef Py_ssize_t (*GetSize)(object items) except -1
 ctypedef object (*GetItem)(object items, Py_ssize_t at)
 
 cdef enum:
-    LEVELS = 4  # deeper containers count by type and length
+    DIGEST_DEPTH = 4  # deeper containers count by type and length
     WHOLE = -100  # negative levels have no limits, and no stored value is nested deeper than 100
     WHOLE_BYTES_MAX = 16384  # of a text; a longer one counts by its length and both ends
     END_BYTES = 8192
@@ -144,14 +144,14 @@ cdef inline u64 mixed(u64 a, u64 b) noexcept:
     return digest_fold(a ^ KEY_A, b ^ KEY_B)
 
 
-cdef inline Py_ssize_t limit_at(int level) noexcept:
-    return PY_SSIZE_T_MAX if level < 0 else LIMITS[level]
+cdef inline Py_ssize_t limit_at(int depth) noexcept:
+    return PY_SSIZE_T_MAX if depth < 0 else LIMITS[depth]
 
 
-cdef u64 digest_span(const char* data, Py_ssize_t size, u64 tag, int level) noexcept:
+cdef u64 digest_span(const char* data, Py_ssize_t size, u64 tag, int depth) noexcept:
     """Digest a run of bytes, skipping the middle of a long one."""
     cdef u64 state = mixed(tag, <u64>size)
-    if size <= WHOLE_BYTES_MAX or level < 0:
+    if size <= WHOLE_BYTES_MAX or depth < 0:
         return digest_bytes(data, size, state)
     state = digest_bytes(data, END_BYTES, state)
     return digest_bytes(data + size - END_BYTES, END_BYTES, state)
@@ -172,18 +172,18 @@ cdef u64 digest_type_name(object value) noexcept:
     return digest_span(name, strlen(name), IS_OTHER, 0)
 
 
-cdef u64 digest_sequence(object items, Py_ssize_t size, int tag, int level) except? 0:
+cdef u64 digest_sequence(object items, Py_ssize_t size, int tag, int depth) except? 0:
     """A list or tuple."""
     cdef u64 state = mixed(tag, <u64>size)
     cdef Py_ssize_t at, ends
-    if level >= LEVELS:
+    if depth >= DIGEST_DEPTH:
         return state
-    ends = size if size <= limit_at(level) else ENDS[level]
+    ends = size if size <= limit_at(depth) else ENDS[depth]
     for at in range(ends):
-        state = mixed(state, digest_value(element_at(items, at), level + 1))
+        state = mixed(state, digest_value(element_at(items, at), depth + 1))
     if ends < size:
         for at in range(size - ends, size):
-            state = mixed(state, digest_value(element_at(items, at), level + 1))
+            state = mixed(state, digest_value(element_at(items, at), depth + 1))
     return state
 
 
@@ -219,34 +219,34 @@ cdef list ends_of(object items, Py_ssize_t count):
     return ends
 
 
-cdef u64 digest_deque(object items, int level) except? 0:
+cdef u64 digest_deque(object items, int depth) except? 0:
     """A deque or long list: only its ends are quick to reach."""
     cdef Py_ssize_t size = len(items)
     cdef u64 state = mixed(FORM_DEQUE, <u64>size)
-    if level >= LEVELS:
+    if depth >= DIGEST_DEPTH:
         return state
-    if size > limit_at(level):
-        items = ends_of(items, ENDS[level])
+    if size > limit_at(depth):
+        items = ends_of(items, ENDS[depth])
     for item in list_of(items):
-        state = mixed(state, digest_value(item, level + 1))
+        state = mixed(state, digest_value(item, depth + 1))
     return state
 
 
-cdef u64 digest_dict(object items, int tag, int level) except? 0:
+cdef u64 digest_dict(object items, int tag, int depth) except? 0:
     """A dict, whatever its order."""
     cdef Py_ssize_t size = PyDict_Size(items)
     cdef Py_ssize_t place = 0
     cdef PyObject* key
     cdef PyObject* value
     cdef u64 total = 0
-    if level < LEVELS and size <= limit_at(level):
+    if depth < DIGEST_DEPTH and size <= limit_at(depth):
         while PyDict_Next(items, &place, &key, &value):
             name, item = <object>key, <object>value  # strong references; see `element_at`
-            total += mixed(digest_value(name, level + 1), digest_value(item, level + 1))
+            total += mixed(digest_value(name, depth + 1), digest_value(item, depth + 1))
     return mixed(mixed(tag, <u64>size), total)
 
 
-cdef u64 digest_deadlines(DeadlineTable table, bint is_date, int level) except? 0:
+cdef u64 digest_deadlines(DeadlineTable table, bint is_date, int depth) except? 0:
     """The deadlines on one clock, which count as a dict of fields and positive times.
 
     `is_date` selects those on the wall clock, which are stored as negative numbers. The others are
@@ -255,42 +255,42 @@ cdef u64 digest_deadlines(DeadlineTable table, bint is_date, int level) except? 
     cdef Py_ssize_t size = table.arrays.heaps[is_date].count, place
     cdef size_t number
     cdef u64 total = 0
-    if level < LEVELS and size <= limit_at(level):
+    if depth < DIGEST_DEPTH and size <= limit_at(depth):
         for place in range(size):
             number = table.arrays.heaps[is_date].items[place]
             field = <object> table.arrays.entries[number].key
             total += mixed(
-                digest_value(field, level + 1),
-                digest_value(abs(table.deadline_at(number)), level + 1),
+                digest_value(field, depth + 1),
+                digest_value(abs(table.deadline_at(number)), depth + 1),
             )
     return mixed(mixed(IS_DICT, <u64>size), total)
 
 
-cdef u64 digest_set(object items, Py_ssize_t size, int level) except? 0:
+cdef u64 digest_set(object items, Py_ssize_t size, int depth) except? 0:
     """A set, given as an iterator over it."""
     cdef u64 total = 0
-    if level < LEVELS and size <= limit_at(level):
+    if depth < DIGEST_DEPTH and size <= limit_at(depth):
         for item in items:
-            total += mixed(digest_value(item, level + 1), KEY_A)
+            total += mixed(digest_value(item, depth + 1), KEY_A)
     return mixed(mixed(IS_SET, <u64>size), total)
 
 
-cdef u64 digest_sorted_set(object value, int level) except? 0:
+cdef u64 digest_sorted_set(object value, int depth) except? 0:
     """A sorted set; its scores are floats, whatever they were given as."""
     scores = value.scores
     cdef Py_ssize_t size = len(scores)
     cdef u64 total = 0
-    if level < LEVELS and size <= limit_at(level):
+    if depth < DIGEST_DEPTH and size <= limit_at(depth):
         for member, score in scores.items():
-            total += mixed(digest_value(member, level + 1), digest_bits(score))
-    elif level < LEVELS:
+            total += mixed(digest_value(member, depth + 1), digest_bits(score))
+    elif depth < DIGEST_DEPTH:
         for score, member in (value.entries[0], value.entries[size - 1]):
-            total = mixed(total, mixed(digest_value(member, level + 1), digest_bits(score)))
+            total = mixed(total, mixed(digest_value(member, depth + 1), digest_bits(score)))
     return mixed(mixed(FORM_SCORES, <u64>size), total)
 
 
-cdef u64 digest_value(object value, int level) except? 0:
-    """The digest of a value at depth `level`. Unlike `safe_digest`, this may raise."""
+cdef u64 digest_value(object value, int depth) except? 0:
+    """The digest of a value at a `depth`. Unlike `safe_digest`, this may raise."""
     if PyUnicode_Check(value):
         return digest_span(
             <const char*>PyUnicode_DATA(value),
@@ -298,7 +298,7 @@ cdef u64 digest_value(object value, int level) except? 0:
             # The tag includes the width (1, 2 or 4), since the same bytes mean other text in
             # another.
             IS_TEXT * 8 + PyUnicode_KIND(value),
-            level,
+            depth,
         )
     if value is None:
         return mixed(IS_NONE, 0)
@@ -309,54 +309,54 @@ cdef u64 digest_value(object value, int level) except? 0:
     if PyFloat_Check(value):
         return mixed(IS_FLOAT, digest_bits(PyFloat_AS_DOUBLE(value)))
     if PyBytes_Check(value):
-        return digest_span(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
+        return digest_span(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, depth)
     if type(value) is RawText:
-        return raw_digest(<RawText> value, level)
+        return raw_digest(<RawText> value, depth)
 
     cdef int form = form_of(value)
     if form != NO_FORM:
-        return digest_registered(value, form, level)
+        return digest_registered(value, form, depth)
     if PyDict_Check(value):
-        return digest_dict(value, IS_DICT, level)
+        return digest_dict(value, IS_DICT, depth)
     if PyList_Check(value):
-        return digest_sequence(value, PySequence_Fast_GET_SIZE(value), IS_LIST, level)
+        return digest_sequence(value, PySequence_Fast_GET_SIZE(value), IS_LIST, depth)
     if PyTuple_Check(value):
-        return digest_sequence(value, PySequence_Fast_GET_SIZE(value), IS_TUPLE, level)
+        return digest_sequence(value, PySequence_Fast_GET_SIZE(value), IS_TUPLE, depth)
     if PySet_Check(value):
-        return digest_set(_set_iter(value), PySet_GET_SIZE(value), level)
+        return digest_set(_set_iter(value), PySet_GET_SIZE(value), depth)
     if PyFrozenSet_Check(value):
-        return digest_set(_frozenset_iter(value), PySet_GET_SIZE(value), level)
+        return digest_set(_frozenset_iter(value), PySet_GET_SIZE(value), depth)
 
     if is_tagged_scalar(value):
         tag, text = encode_scalar(value)
-        return mixed(mixed(IS_OTHER, tag), digest_value(text, level))
+        return mixed(mixed(IS_OTHER, tag), digest_value(text, depth))
     return digest_type_name(value)
 
 
-cdef u64 digest_registered(object value, int form, int level) except? 0:
+cdef u64 digest_registered(object value, int form, int depth) except? 0:
     """A value of one of our own types, by its form."""
     cdef u64 state
     if form == FORM_DEQUE or form == FORM_BLOCKS:
-        return digest_deque(value, level)
+        return digest_deque(value, depth)
     if form == FORM_SCORES:
-        return digest_sorted_set(value, level)
+        return digest_sorted_set(value, depth)
     if form == FORM_TREE:
-        state = digest_dict(value, FORM_TREE, level)
+        state = digest_dict(value, FORM_TREE, depth)
         deadlines = getattr(value, "field_deadlines", None)
         if deadlines is not None:
-            state = mixed(state, digest_deadlines(deadlines, False, level))
-            state = mixed(state, digest_deadlines(deadlines, True, level))
+            state = mixed(state, digest_deadlines(deadlines, False, depth))
+            state = mixed(state, digest_deadlines(deadlines, True, depth))
         return state
     items = value.items
     if not (PyList_Check(items) or PyTuple_Check(items)):
         return digest_type_name(value)
-    return digest_sequence(items, PySequence_Fast_GET_SIZE(items), FORM_ITEMS, level)
+    return digest_sequence(items, PySequence_Fast_GET_SIZE(items), FORM_ITEMS, depth)
 
 
-cdef u64 safe_digest(object value, int level=0) noexcept:
+cdef u64 safe_digest(object value, int depth=0) noexcept:
     """The digest of anything; what cannot be walked counts by the name of its type."""
     try:
-        return digest_value(value, level)
+        return digest_value(value, depth)
     except Exception:  # a partly initialized value of one of our types
         return digest_type_name(value)
 

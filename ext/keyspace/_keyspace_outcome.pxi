@@ -189,31 +189,31 @@ cdef u64 in_place_digest(object value, StoredContainers stored) except? 0:
         return stored_digest(value, True, 0)
     if is_packed(<PyObject*> value):
         value = unpack(value)
-    return safe_digest(value) + named_entries(value, stored, 0, LEVELS)
+    return safe_digest(value) + named_entries(value, stored, 0, DIGEST_DEPTH)
 
 
-cdef u64 named_entries(object value, StoredContainers stored, int level, int levels_left) except? 0:
+cdef u64 named_entries(object value, StoredContainers stored, int depth, int depth_left) except? 0:
     """The digest of the entries that the command's words name, in dicts too large to digest.
 
     `PRICE tea 100` most likely changes `data["prices"]["tea"]`, so that entry counts.
 
-    `level` is the depth of nesting, on which the size limit of an ordinary digest depends. It
-    restarts at 0 for a named entry, which gets its own digest. `levels_left` ends the recursion.
+    `depth` is the depth of nesting, on which the size limit of an ordinary digest depends. It
+    restarts at 0 for a named entry, which gets its own digest. `depth_left` ends the recursion.
     """
     cdef u64 total = 0
     cdef u64 inner
     cdef Py_ssize_t at = 0
     cdef PyObject* key
     cdef PyObject* entry
-    if not levels_left or not PyDict_Check(value):
+    if not depth_left or not PyDict_Check(value):
         return 0
 
-    if PyDict_Size(value) > limit_at(level):
+    if PyDict_Size(value) > limit_at(depth):
         for name in stored.named(value):
             item = value[name]
             total += mixed(
                 safe_digest(name),
-                safe_digest(item) + named_entries(item, stored, 0, levels_left - 1),
+                safe_digest(item) + named_entries(item, stored, 0, depth_left - 1),
             )
         return total
 
@@ -222,7 +222,7 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
         if not PyDict_Check(<object> entry):
             continue
         name, item = <object> key, <object> entry  # strong references; see `element_at`
-        inner = named_entries(item, stored, level + 1, levels_left - 1)
+        inner = named_entries(item, stored, depth + 1, depth_left - 1)
         if inner:
             total += mixed(safe_digest(name), inner)
     return total

@@ -320,7 +320,7 @@ cdef class StoredContainers:
         if depth >= NESTED_MAX or self.revisits > REVISITS_MAX:
             return False
         # The last two tests are the depth and the size beyond which a digest skips entries.
-        if size > sizes.saved_entries_max or depth >= LEVELS or size > limit_at(depth):
+        if size > sizes.saved_entries_max or depth >= DIGEST_DEPTH or size > limit_at(depth):
             self.is_partial = True
         if held is not value and not is_large and has_tagged_scores(value):
             return False

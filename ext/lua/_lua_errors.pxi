@@ -3,7 +3,7 @@
 cdef const char* OUT_OF_MEMORY = b"not enough memory"  # Lua's own message
 
 cdef enum:
-    CALLER_LEVELS_MAX = 20  # that are searched for a line of the script
+    CALLER_DEPTH_MAX = 20  # that are searched for a line of the script
 
 
 cdef int refuse_write(lua_State* lua) noexcept:
@@ -65,7 +65,7 @@ cdef void push_position(lua_State* lua) noexcept:
     cdef lua_Debug frame
     cdef int level
     lua_rawgeti(lua, LUA_REGISTRYINDEX, SOURCE_PLACE)
-    for level in range(CALLER_LEVELS_MAX):
+    for level in range(CALLER_DEPTH_MAX):
         if not lua_getstack(lua, level, &frame):
             break
         lua_getinfo(lua, b"Sl", &frame)

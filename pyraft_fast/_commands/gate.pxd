@@ -26,7 +26,7 @@ cdef class Caller:
     cdef public double wait_seconds
     cdef public bint is_nested
     cdef public bint is_client
-    cdef public bint is_worker_client
+    cdef public bint is_table_client
     cdef public bint is_authenticated
     cdef public bint is_restricted
     cdef public bint is_queueing

@@ -98,7 +98,7 @@ class Caller:
         self.is_nested = is_nested  # a script or handler, whose own command is already running
         self.is_client = False
         # A client of an additional worker, which calls from its own thread.
-        self.is_worker_client = False
+        self.is_table_client = False
         self.is_authenticated = True
         self.is_restricted = False  # then `denial` is asked
         self.is_queueing = False  # the caller is between MULTI and EXEC
@@ -379,7 +379,7 @@ class Gate:
         return WAIT if caller.may_wait(self.clock(), seconds) else error
 
     def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:
-        if not (caller.is_client or caller.is_worker_client):
+        if not (caller.is_client or caller.is_table_client):
             return False
         if self.clock() >= self.paused_until or self.closed is not None:
             if caller.is_client:

@@ -31,7 +31,7 @@ class Host(Protocol):
 
     @property
     def command_gate(self) -> Gate:
-        """Decides whether a command may run. It outlives a shard, since workers' ports use it."""
+        """Decides whether a command may run. It outlives a replica, since workers' ports use it."""
 
     @property
     def data_lock(self) -> RLock:

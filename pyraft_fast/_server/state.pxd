@@ -1,4 +1,4 @@
-cdef class ShardState:
+cdef class ReplicaState:
     cdef object _host
     cdef public object started, consensus
     cdef public bint is_stopping, has_failed, is_halted, is_loading, is_inside_entry

@@ -1,6 +1,6 @@
-"""Whether a shard is starting, running or stopping.
+"""Whether a replica is starting, running or stopping.
 
-Any part of a shard may find a fatal error, and all others must then stop at once. So they share
+Any part of a replica may find a fatal error, and all others must then stop at once. So they share
 this one object, and look at it before they apply, answer or save anything.
 """
 
@@ -12,8 +12,8 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 
 
-class ShardState:
-    """Whether a shard runs, and whether its data can be trusted. Any thread may read it.
+class ReplicaState:
+    """Whether a replica runs, and whether its data can be trusted. Any thread may read it.
 
     `is_stopping`, `has_failed` and `is_halted` are final. After either of the last two, nothing is
     applied, answered or saved.

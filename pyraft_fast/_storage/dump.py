@@ -49,7 +49,7 @@ def lines(path: str, disk: Disk = OS_DISK) -> Iterator[str]:
     with failing("read", path):
         top = read_file(disk, path, _HEAD_BYTES)
     if starts_as_text(top, b"{"):
-        return _legacy_lines(path)
+        return _pyraft_lines(path)
     if snapshot.MAGIC.encode() in top or path.endswith(names.SNAPSHOT):
         return _snapshot_lines(path, disk)
     if b"pyraft-fast log" in top or path.endswith(names.LOG):
@@ -149,7 +149,7 @@ def _membership(data: bytes) -> str:
         return f"cannot be decoded: {error}"
 
 
-def _legacy_lines(path: str) -> Iterator[str]:
+def _pyraft_lines(path: str) -> Iterator[str]:
     found = pyraft_files.read(path)
     yield f"snapshot of the original pyraft, {len(found.items)} keys"
     for key, value in found.meta.items():

@@ -17,7 +17,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple, TextIO
 
-from pyraft_fast._base.limits import LEGACY_BYTES_MAX
+from pyraft_fast._base.limits import PYRAFT_FILE_BYTES_MAX
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import failing
 from pyraft_fast._storage.inputs import open_at_start
@@ -28,7 +28,7 @@ TTL_KEY = "ttl"
 KEPT = "pyraft-files"  # the folder that they are moved to
 
 
-class LegacySnapshot(NamedTuple):
+class PyraftSnapshot(NamedTuple):
     """Items and deadlines (in epoch seconds) by key, and the original's metadata."""
 
     items: dict[Any, Any]
@@ -36,27 +36,29 @@ class LegacySnapshot(NamedTuple):
     meta: dict[str, Any]
 
 
-def read(path: str) -> LegacySnapshot:
+def read(path: str) -> PyraftSnapshot:
     """Read a pyraft snapshot from a file.
 
-    Raises StorageError if it is unreadable, malformed or longer than LEGACY_BYTES_MAX.
+    Raises StorageError if it is unreadable, malformed or longer than PYRAFT_FILE_BYTES_MAX.
     """
     with failing("read", path):
         size = os.path.getsize(path)
-        if size > LEGACY_BYTES_MAX:
-            raise StorageError(f"{path} has {size} bytes, more than the {LEGACY_BYTES_MAX} allowed")
+        if size > PYRAFT_FILE_BYTES_MAX:
+            raise StorageError(
+                f"{path} has {size} bytes, more than the {PYRAFT_FILE_BYTES_MAX} allowed"
+            )
         with open_at_start(path) as file:
-            data = file.read(LEGACY_BYTES_MAX + 1)
+            data = file.read(PYRAFT_FILE_BYTES_MAX + 1)
     try:
         return parse(data.decode("utf-8", "surrogateescape"))
     except StorageError as error:
         raise StorageError(f"{path}: {error}") from error
 
 
-def parse(text: str) -> LegacySnapshot:
+def parse(text: str) -> PyraftSnapshot:
     """Read the original's snapshot text. Raises StorageError."""
-    if len(text) > LEGACY_BYTES_MAX:
-        raise StorageError(f"the text has more than {LEGACY_BYTES_MAX} characters")
+    if len(text) > PYRAFT_FILE_BYTES_MAX:
+        raise StorageError(f"the text has more than {PYRAFT_FILE_BYTES_MAX} characters")
     try:
         data = ast.literal_eval(text.strip())
     except SyntaxError as error:
@@ -82,7 +84,7 @@ def parse(text: str) -> LegacySnapshot:
         if isinstance(deadline, bool) or not isinstance(deadline, (int, float)):
             raise StorageError(f"not a snapshot of pyraft: the deadline of {key!r} is not a number")
         deadlines[key] = float(deadline)
-    return LegacySnapshot(data, deadlines, meta)
+    return PyraftSnapshot(data, deadlines, meta)
 
 
 def _plain(error: ValueError) -> str:
@@ -91,7 +93,7 @@ def _plain(error: ValueError) -> str:
     return "something in it is not a literal" if "malformed node" in text else text
 
 
-def is_legacy(path: str) -> bool:
+def is_pyraft_file(path: str) -> bool:
     """Whether a file is a snapshot or a log of pyraft. Ours begin with a length and a checksum."""
     if not os.path.isfile(path):
         return False
@@ -104,7 +106,7 @@ def set_aside(folder: str, nid: str) -> bool:
     """Move a node's files of pyraft, whose names are like ours, into KEPT. Raises OSError."""
     own = re.compile(rf"(raft_{re.escape(nid)}_|{re.escape(names.prefix(nid))})[\d_]+\.(log|dat)")
     listed = filter(own.fullmatch, os.listdir(folder) if os.path.isdir(folder) else ())
-    found = [name for name in listed if is_legacy(os.path.join(folder, name))]
+    found = [name for name in listed if is_pyraft_file(os.path.join(folder, name))]
     for name in found:
         os.makedirs(os.path.join(folder, KEPT), exist_ok=True)
         os.rename(os.path.join(folder, name), os.path.join(folder, KEPT, name))
@@ -119,7 +121,7 @@ def writes_after(path: str, meta: dict[str, Any]) -> Iterator[tuple[int, float, 
     folder, index = os.path.dirname(path) or ".", meta.get("index", 0)
     own = re.compile(rf"raft_{re.escape(str(meta.get('id')))}_\d{{10}}\.log")
     for name in sorted(filter(own.fullmatch, os.listdir(folder))):
-        if not is_legacy(log := os.path.join(folder, name)):
+        if not is_pyraft_file(log := os.path.join(folder, name)):
             continue
         with open(log, encoding="utf-8", errors="surrogateescape", newline="\r\n") as file:
             try:
@@ -141,14 +143,14 @@ def writes_after(path: str, meta: dict[str, Any]) -> Iterator[tuple[int, float, 
 
 def _value(file: TextIO) -> Any:
     """Read RESP as pyraft writes it, with lengths in characters."""
-    line = file.readline(LEGACY_BYTES_MAX)
+    line = file.readline(PYRAFT_FILE_BYTES_MAX)
     if not line.endswith("\r\n"):
         raise EOFError
     kind, text = line[0], line[1:-2]
     if kind == "*":
         return [_value(file) for _ in range(int(text))]
     if kind == "$" and text != "-1":
-        text = file.read(size := min(abs(int(text)), LEGACY_BYTES_MAX) + 2)
+        text = file.read(size := min(abs(int(text)), PYRAFT_FILE_BYTES_MAX) + 2)
         if len(text) < size:
             raise EOFError
         return text[:-2]

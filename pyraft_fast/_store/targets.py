@@ -28,6 +28,6 @@ def database_of(target: int) -> int:
     return max(0, -target)
 
 
-def worker_of(target: int) -> int:
+def table_offset_of(target: int) -> int:
     """The offset of the worker whose table has a target's commands, or SYSTEM_TARGET."""
     return max(0, target)

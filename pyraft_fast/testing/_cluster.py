@@ -148,7 +148,7 @@ class Cluster:
         for words in versions.local_entries():
             # `write_ahead` proposes an entry, and SYSTEM_TARGET marks it as the node's own, not a
             # client's. Each must be applied before `local_entries` can compute the next.
-            self.leader.shard.paths.proposer.write_ahead(words, SYSTEM_TARGET)
+            self.leader.replica.paths.proposer.write_ahead(words, SYSTEM_TARGET)
             self._settle()
 
     # Commands
@@ -256,8 +256,8 @@ class Cluster:
         # The leader finds expired items by polling, and polls do not run here. Switching its expiry
         # off and on makes it look at once.
         if due <= at:
-            self.leader.shard.memory.expiry.lead(False)
-            self.leader.shard.memory.expiry.lead(True)
+            self.leader.replica.memory.expiry.lead(False)
+            self.leader.replica.memory.expiry.lead(True)
         self._settle()
         return True
 
@@ -399,7 +399,7 @@ class Cluster:
         """The entries of the log."""
         return self._group.entries.records
 
-    # The `ReplicaOwner` protocol
+    # The `InProcessOwner` protocol
 
     def is_test_thread(self) -> bool:
         """Whether the caller is in the thread that created the cluster."""

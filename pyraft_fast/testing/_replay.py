@@ -33,12 +33,12 @@ def replay_log(
     group.timeline.running_thread = threading.get_ident()
     fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base)
     # Scans the handlers, whose versions the log's entries refer to.
-    fresh.shard.agreement.versions.refresh()
+    fresh.replica.agreement.versions.refresh()
 
     # After `Cluster.upgrade`, the log builds on a snapshot, `base`. Loading that is a generator,
     # which we must run to its end.
-    for _ in fresh.shard.log.applier.load(entries.base.path) if entries.base.path else ():
+    for _ in fresh.replica.log.applier.load(entries.base.path) if entries.base.path else ():
         continue
     for record in entries.records:
-        fresh.shard.log.applier.record(record)  # applies the entry
+        fresh.replica.log.applier.record(record)  # applies the entry
     program.dismiss(fresh.node)  # or the program would go on adding new handlers to this node

@@ -4,7 +4,7 @@ A real node has three layers, and a test cluster subclasses each of them:
 
     RaftNode      SimulatedNode      the object that the program calls
     Engine        SimulatedEngine    hands those calls to the event loop, normally in its own thread
-    NodeService   InProcessReplica   runs in that loop; its `shard` has the data and applies the log
+    NodeService   InProcessReplica   runs in that loop; its `replica` has the data
 
 The subclasses replace the parts that would wait or reach outside the process, so a test meets the
 batching and the errors of production. A few checks and background tasks are also switched off; each
@@ -13,9 +13,9 @@ is explained where that happens.
 The life of a replica
 ---------------------
 1. The constructor sets up all that is needed to apply entries. A replay (`_replay`) goes no
-   further, and feeds the entries to `shard.log.applier` itself.
+   further, and feeds the entries to `replica.log.applier` itself.
 2. The cluster calls `begin`, which connects the node to the shared log.
-3. When the timeline next runs, the shard loads its checkpoint, and then calls `open`.
+3. When the timeline next runs, the replica loads its checkpoint, and then calls `open`.
 4. For a restart, the cluster calls `abort`, builds a new replica, and stores it in `successor`.
 """
 
@@ -55,7 +55,7 @@ from pyraft_fast.testing._replies import NextChange, Reply, SimulatedTime
 from pyraft_fast.worker.worker import MergedWorker
 
 
-class ReplicaOwner(SimulatedTime, Protocol):
+class InProcessOwner(SimulatedTime, Protocol):
     """The part of a cluster that a replica uses."""
 
     def is_test_thread(self) -> bool:
@@ -125,11 +125,11 @@ class SimulatedCalls(EngineCalls):
         They need a `PendingRead`, a future whose `leave` cancels the blocked read. So we call
         `owner.run`, which always returns one, while `drive` may return an ordinary future.
         """
-        shard, waits = self._replica.shard, self._replica.waits
+        replica, waits = self._replica.replica, self._replica.waits
 
         # `node.changes` retries this read until there is a majority. The test cannot bring one back
         # while its own thread is waiting, so it would hang.
-        if name == "changes" and not shard.role.serving and self._replica.owner.is_test_thread():
+        if name == "changes" and not replica.role.serving and self._replica.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
 
         # Only commands can block, so wrap the function in one. It accepts from 1 to UNLIMITED
@@ -139,7 +139,7 @@ class SimulatedCalls(EngineCalls):
             lambda node, words: function(),
             1,
             UNLIMITED,
-            shard.agreement.dispatch_table.failures,
+            replica.agreement.dispatch_table.failures,
         )
         command.read = True
 
@@ -215,7 +215,7 @@ class UnsyncedDisk(OsDisk):
 class InlineSnapshotWriter(SnapshotWriter):
     """Writes a snapshot at once, instead of in a forked child."""
 
-    def __init__(self, owner: ReplicaOwner, *given: Any) -> None:
+    def __init__(self, owner: InProcessOwner, *given: Any) -> None:
         super().__init__(*given)
         self._owner = owner
 
@@ -247,7 +247,7 @@ class InProcessReplica(NodeService):
         self,
         number: int,
         program: ProgramCode,
-        owner: ReplicaOwner,
+        owner: InProcessOwner,
         group: Group,
         history: History,
         where: str,
@@ -292,18 +292,18 @@ class InProcessReplica(NodeService):
         # Report to the history: the effects of the logged commands that the applier runs, and the
         # exceptions of machines' writes and of reads. The recorder numbers the commands, and
         # continues after those that the checkpoint already includes.
-        shard, recorder = (
-            self.shard,
+        replica, recorder = (
+            self.replica,
             Recorder(node.store, history, where, saved.command_count, loop),
         )
-        shard.log.applier.identify(number)
-        shard.log.applier.trace_with(Tracer(node.store, recorder))
-        shard.machines.driver.report_failures_with(history.failure)
-        shard.agreement.dispatch_table.wrap_read = partial(history.wrap_read, loop)
+        replica.log.applier.identify(number)
+        replica.log.applier.trace_with(Tracer(node.store, recorder))
+        replica.machines.driver.report_failures_with(history.failure)
+        replica.agreement.dispatch_table.wrap_read = partial(history.wrap_read, loop)
 
         # A real node refuses to replay a log through changed code. But a test may well patch a
         # variable that a handler reads.
-        shard.agreement.versions.chooser.set_lenient(True)
+        replica.agreement.versions.chooser.set_lenient(True)
 
         # `is_driven` lets a leader run migrations in the background. `Cluster.upgrade` runs them
         # itself, so that they are complete when it returns.
@@ -313,9 +313,9 @@ class InProcessReplica(NodeService):
 
     def begin(self) -> None:
         """Connect to the log, and make the change feed and retried calls wait in simulated time."""
-        self.shard.begin()
+        self.replica.begin()
 
-        # `shard.begin` has just set `wake`, which schedules background work, so we must clear it
+        # `replica.begin` has just set `wake`, which schedules background work, so we must clear it
         # afterwards. Without it, a read builds a missing index at once, however large that is.
         self.node.store.background_jobs.wake = None
         self.node.machines.feed.make_future = partial(NextChange, self.owner)
@@ -337,13 +337,13 @@ class InProcessReplica(NodeService):
         the machines' timers and expire keys. We then fail the blocked commands, the writes in
         flight and those not yet sent, and deliver these errors.
         """
-        shard, error = self.shard, ClusterDown(f"node {self.number} was restarted")
+        replica, error = self.replica, ClusterDown(f"node {self.number} was restarted")
         self.state.begin_stop()
         self.timers.lead(False)
-        shard.memory.expiry.lead(False)
+        replica.memory.expiry.lead(False)
         self.node.machines.feed.end()
         self.waits.end_all(error)
-        shard.paths.proposer.drop_session(error)
-        shard.refuse_unsent(error)
-        shard.drop_consensus()
-        shard.flush_replies()
+        replica.paths.proposer.drop_session(error)
+        replica.refuse_unsent(error)
+        replica.drop_consensus()
+        replica.flush_replies()

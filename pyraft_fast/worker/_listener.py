@@ -134,7 +134,7 @@ class WorkerCaller(Caller):
 
     def __init__(self, pio: Any, users: Users) -> None:
         super().__init__(LEADERLESS_SECONDS_MAX)
-        self.is_worker_client = True
+        self.is_table_client = True
         self.is_restricted = True
         self._pio = pio
         self._users = users

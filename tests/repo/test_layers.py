@@ -254,7 +254,7 @@ def test_a_plain_node_loads_no_optional_part(tmp_path: Path) -> None:
     assert not [name for name in loaded if name.startswith(ON_DEMAND)]
 
 
-def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
+def test_a_replica_knows_neither_its_front_nor_sockets() -> None:
     for path in (PACKAGE / "_server").rglob("*.py"):
         if layer_of(name_of(path)) != "_server" or path.parent.name == "process":
             continue
@@ -282,7 +282,7 @@ def test_the_rules_for_machine_writes_know_no_loop_or_clock(module: str) -> None
     assert not {target for target, _ in arrows(path)} & {"_ipc.system", "_native._system"}
 
 
-def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:
+def test_consensus_and_replicas_take_their_clocks_from_a_system() -> None:
     """A clock that the simulator cannot replace would make its runs differ from each other."""
     paths = [*(PACKAGE / "_consensus").rglob("*.py"), *(PACKAGE / "_server").glob("*/*.py")]
     paths = [

@@ -54,8 +54,11 @@ class Archive:
 
     def check(self) -> None:
         simulation = self.simulation
-        machine = max(simulation.members(), key=lambda one: one.service.shard.log.applier.index)
-        last, committed = machine.service.shard.log.applier.index, simulation.checks.rules.committed
+        machine = max(simulation.members(), key=lambda one: one.service.replica.log.applier.index)
+        last, committed = (
+            machine.service.replica.log.applier.index,
+            simulation.checks.rules.committed,
+        )
         cluster, first = f"{machine.raft.membership.cluster:016x}", simulation.checks.rules.first
         name = entries_name(cluster, first, last)
         with tempfile.TemporaryDirectory() as folder:
@@ -64,7 +67,7 @@ class Archive:
                 write_snapshot(path, simulation.first_snapshot, [])
             with open(os.path.join(folder, name), "wb") as file:
                 file.writelines(committed[index].record for index in range(first, last + 1))
-                file.write(machine.service.shard.checks.outcomes.export(first, last))
+                file.write(machine.service.replica.checks.outcomes.export(first, last))
             self._list(folder, last)
             for index, state in filter(None, (self._earlier, (last, state_of(machine.host.store)))):
                 restored = self._restore(folder, index, machine)

@@ -85,7 +85,7 @@ RELEASED: Final[list[Bug]] = [
         (
             "_server.repair.repair:Repair._declare",
             "self._link.propose_control(declaration.words())",
-            "self._host.engine.thread.service.shard.paths.proposer.write_ahead("
+            "self._host.engine.thread.service.replica.paths.proposer.write_ahead("
             "declaration.words(), __import__('pyraft_fast')._store.targets.SYSTEM_TARGET)",
         ),
         seeds=52,

@@ -49,7 +49,7 @@ SESSIONS: Final[list[Bug]] = [
     bug(
         "sessions-lost-at-load",
         "loading a snapshot leaves out the sessions in it",
-        (f"{_APPLIER}_take_over", "self.sessions.replace(meta.sessions)", "pass"),
+        (f"{_APPLIER}_adopt", "self.sessions.replace(meta.sessions)", "pass"),
         _OWN,
         seeds=40,
     ),
@@ -145,7 +145,7 @@ READS: Final[list[Bug]] = [
             "group.clock_ms = clock_ms\n",
             "group.clock_ms = clock_ms\n"
             "    for late, other in list(self._asked.items()):\n"
-            "        if late > context and other.level == group.level:\n"
+            "        if late > context and other.level == group.read_level:\n"
             "            self.came_back(late, index, clock_ms, applied)\n",
         ),
         seeds=600,
@@ -186,7 +186,7 @@ READS: Final[list[Bug]] = [
         "a read in its caller's thread does not ask whether the data are current",
         (
             "_server.clients.program.direct:DirectReads._admits",
-            "bool(level.is_current is not None and level.is_current())",
+            "bool(read_level.is_current is not None and read_level.is_current())",
             "True",
         ),
         seeds=10,

@@ -82,7 +82,7 @@ LOG: Final[list[Bug]] = [
     bug(
         "start-counted-twice",
         "a restarted node begins the very session it had before",
-        (f"{_WAL}_take_over", "else behind", "else on_disk.start"),
+        (f"{_WAL}_adopt", "else behind", "else on_disk.start"),
         seeds=40,
     ),
 ]

@@ -46,7 +46,7 @@ MESSAGES: Final[list[Bug]] = [
         (
             "_commands.data.pubsub:do_publish",
             "return channels.publish(",
-            f"return {SERVICE}.shard.role.serving and channels.publish(",
+            f"return {SERVICE}.replica.role.serving and channels.publish(",
         ),  # tests/sim/scenarios/test_subscribing.py catches it
     ),
     bug(

@@ -212,7 +212,7 @@ class Clients:
             self._watch(machine, list(words[1:]))
         elif not offset or service.host.store.level > 1:
             service.call(Call(list(words), offset, Future(words)))
-        service.shard.flush_replies()
+        service.replica.flush_replies()
 
     def _watch(self, machine: Machine, keys: list[str]) -> None:
         """Watch keys, then write shortly after if none has changed. Each node decides on its
@@ -220,8 +220,8 @@ class Clients:
         service = machine.service
         self.watches += 1
         name = [
-            service.shard.log.applier.incarnation,
-            service.shard.paths.proposer.start,
+            service.replica.log.applier.incarnation,
+            service.replica.paths.proposer.start,
             -self.watches,
         ]
         writes = [["append", "verdicts", f"{self.watches} "], ["spop", "bag"]]
@@ -230,7 +230,7 @@ class Clients:
             if service.front.gate.unavailable() is None and service.host.store.level > 1:
                 call = Call(list(words), SYSTEM_TARGET, Future(words))
                 with fatal_errors():  # as in a connection's turn
-                    service.shard.paths.proposer.write(call, list(words), SYSTEM_TARGET)
+                    service.replica.paths.proposer.write(call, list(words), SYSTEM_TARGET)
 
         enter(WATCH, name, keys, True)
         machine.serving.after(self.random.uniform(0.0, WATCH_SECONDS), enter, EXEC, name, writes)
@@ -260,16 +260,16 @@ class Clients:
             return
         call = SimCall(words, 0, future)
         call.pending = pending
-        call.read_mode = service.shard.paths.read_queue.level(parse_level(pending.level))
+        call.read_mode = service.replica.paths.read_queue.mode_for(parse_level(pending.level))
         if (
             self.entered % 2
-            and service.shard.paths.proposer.is_delegated
+            and service.replica.paths.proposer.is_delegated
             and service.send_direct(call)
         ):
             self.simulation.count("direct write")
             return
         service.call(call)
-        service.shard.flush_replies()
+        service.replica.flush_replies()
 
     def _read_directly(self, pending: Pending, future: Future) -> bool:
         """Try to read as a thread of the program does."""
@@ -279,7 +279,7 @@ class Clients:
         if answer is None:
             return False
         self.simulation.count("direct read")
-        pending.index = service.shard.log.applier.index
+        pending.index = service.replica.log.applier.index
         newest = self.simulation.checks.steps.newest_applied
         require(pending.level not in JUDGED or pending.index >= newest, "a direct read is current")
         future.set(answer.value)
@@ -329,7 +329,7 @@ class Clients:
         future.add_done_callback(self.world.aloud(check))
         self.simulation.count("reused number")
         pending.machine.service.call(Call(words, 0, future))
-        pending.machine.service.shard.flush_replies()
+        pending.machine.service.replica.flush_replies()
 
     def _carried(self, value: Any) -> Any:
         """Convert a reply of RAFT.ONCE into the reply of the write that it wraps."""
@@ -426,7 +426,7 @@ class SimCall(Call):
     __slots__ = ("pending",)
 
     def deliver(self, value: Any, source: Any) -> None:
-        self.pending.index = self.pending.machine.service.shard.log.applier.index
+        self.pending.index = self.pending.machine.service.replica.log.applier.index
         super().deliver(value, source)
 
 

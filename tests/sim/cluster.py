@@ -329,7 +329,7 @@ class Cluster:
         leader: Any = self.simulation.leader()
         if leader is None or leader.is_paused:
             return None
-        roles = {n.nid: n.service.shard.role for n in self.running() if n.service}
+        roles = {n.nid: n.service.replica.role for n in self.running() if n.service}
         following = {
             nid for nid, role in roles.items() if role.serving and role.leader_nid == leader.nid
         }

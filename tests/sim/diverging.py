@@ -157,7 +157,7 @@ class Diverging:
         future = Future(words)
         if machine.raft is not None:
             machine.call_soon(machine.service.call, Call([*words], 0, future))
-            machine.serving.soon(fatal_errors()(machine.service.shard.flush_replies))
+            machine.serving.soon(fatal_errors()(machine.service.replica.flush_replies))
         return future
 
     def _call(self, machine: Machine, *words: Any, until: Callable[[], Any] = bool) -> Any:
@@ -182,7 +182,7 @@ class Diverging:
         self._write(kind)
         self.simulation.check_same_data()
         world.run(world.now + 2 * SYNC_SECONDS)
-        saved = max(victim.service.shard.log.saving.index for victim in self.victims)
+        saved = max(victim.service.replica.log.saving.index for victim in self.victims)
         self.target = self.random.choice([index for index in self.drawn if index > saved])
         for victim in self.victims:
             victim.is_held = len(self.members) == 1
@@ -230,13 +230,13 @@ class Diverging:
     def _is_repaired(self) -> bool:
         if self.troubles or any(one.raft is None or not one.service for one in self.members):
             return False
-        shards = [one.service.shard for one in self.members]
+        replicas = [one.service.replica for one in self.members]
         return self.simulation.operator.is_settled() and all(
-            not shard.paths.reader.gate.loading
-            and shard.cluster.availability.is_current
-            and not shard.checks.monitor.comparer.differing()
-            and shard.checks.monitor.comparer.agreed_by_all() >= self.target
-            for shard in shards
+            not replica.paths.reader.gate.loading
+            and replica.cluster.availability.is_current
+            and not replica.checks.monitor.comparer.differing()
+            and replica.checks.monitor.comparer.agreed_by_all() >= self.target
+            for replica in replicas
         )
 
     def _check_end(self, kind: str, is_live: bool, is_calm: bool) -> None:

@@ -115,7 +115,7 @@ class Group(run.Simulation):
     @property
     def state(self):
         leader = self.leader()
-        return leader and leader.service.shard.agreement.dispatch_table.router.state
+        return leader and leader.service.replica.agreement.dispatch_table.router.state
 
 
 class OwnChecks:
@@ -375,10 +375,10 @@ class GroupPair:
         return all(
             group.operator.is_settled()
             and all(
-                one.service.shard.agreement.dispatch_table.router.state == state
+                one.service.replica.agreement.dispatch_table.router.state == state
                 for one in group.members()
             )
-            and {one.service.shard.log.applier.index for one in group.members()}
+            and {one.service.replica.log.applier.index for one in group.members()}
             == {group.leader().raft.log.last}
             for group, state in zip(self.groups, states, strict=True)
         )

@@ -48,7 +48,7 @@ class Histories:
             self._random.choice((self._purge, self._squeeze))(self._random.choice(members))
 
     def _purge(self, machine: Machine) -> None:
-        purge, index = machine.service.shard.log.saving.purge, machine.raft.log.commit
+        purge, index = machine.service.replica.log.saving.purge, machine.raft.log.commit
         machine.log_event("is purged up to entry %s", index)
         machine.serving.soon(purge.start, index)
         self._purges[machine] = purge, index
@@ -69,7 +69,7 @@ class Histories:
 
     def _check_purge(self, machine: Machine) -> None:
         purge, index = self._purges.get(machine, (None, 0))
-        if purge is not machine.service.shard.log.saving.purge or purge.status[0] != DONE:
+        if purge is not machine.service.replica.log.saving.purge or purge.status[0] != DONE:
             return
         self.simulation.count("purge")
         listed = [os.path.basename(path) for path in machine.disk.files]

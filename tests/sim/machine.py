@@ -39,7 +39,7 @@ from tests.sim.disk import FakeDisk, Trap
 from tests.sim.hosts import Program
 from tests.sim.ledgers import RELEASES
 from tests.sim.loop import Process
-from tests.sim.programs import new_worker, worker_of
+from tests.sim.programs import new_worker, table_offset_of
 from tests.sim.system import ProcessExit, consensus_system, serving_system
 from tests.sim.znodes import PortlessServer
 
@@ -62,7 +62,7 @@ class SimHost:
         if not os.environ.get(SHIPPED_SIZES):
             self.store.data.pack(1)
         self.data_lock = RLock()
-        self.worker_map = {0: worker_of(machine.program)}
+        self.worker_map = {0: table_offset_of(machine.program)}
         self.worker = self.worker_map[0]
         self.service: Any = None
         if "machines" in machine.simulation.shape.kinds:
@@ -76,7 +76,7 @@ class SimHost:
     @property
     def engine(self) -> Any:
         """Groups read an engine's `status.members`, which are those of the applier."""
-        return SimpleNamespace(status=self.service.shard.log.applier)
+        return SimpleNamespace(status=self.service.replica.log.applier)
 
     @property
     def settings(self) -> Settings:
@@ -84,7 +84,7 @@ class SimHost:
 
     @property
     def random(self) -> Any:
-        applier = self.service.shard.log.applier
+        applier = self.service.replica.log.applier
         other = self.machine.simulation.diverging.other_random(self.machine, applier.index)
         return other or applier.rng
 
@@ -94,7 +94,7 @@ class SimHost:
 
     def request_snapshot(self) -> Future:
         written = Future(("checkpoint",))
-        self.machine.serving.soon(self.service.shard.log.saving.want, written, None)
+        self.machine.serving.soon(self.service.replica.log.saving.want, written, None)
         return written
 
     def log_info(self, msg: str) -> None:
@@ -460,7 +460,7 @@ class Machine:
         self.service = service
         host.attach(service)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
-        service.shard.state.started.add_done_callback(self.world.aloud(self._started))
+        service.replica.state.started.add_done_callback(self.world.aloud(self._started))
         service.start((self.host_ip, self.port))  # type: ignore[arg-type]
 
     def _started(self, done: Any) -> None:
@@ -525,8 +525,8 @@ class Machine:
         elif self.is_up and not self.serving.is_stopped:
             self.log_event("a write makes it %s", how)
             self.simulation.count(f"write that makes its node {how}")
-            self.service.shard.machines.supervisor.close()  # the mark stays as it is
-            self.service.shard.state.consensus = None
+            self.service.replica.machines.supervisor.close()  # the mark stays as it is
+            self.service.replica.state.consensus = None
             if how == "hang":
                 self.serving.stop()
                 self.serving.is_hung = True

@@ -553,7 +553,7 @@ class Nemesis:
         machine.log_event("is asked for a snapshot")
         future = Future(("checkpoint",))
         future.add_done_callback(lambda done: machine.log_event("snapshot: %r", done.value))
-        machine.serving.soon(machine.service.shard.log.saving.want, future, None)
+        machine.serving.soon(machine.service.replica.log.saving.want, future, None)
 
     def _node_added(self) -> bool:
         if len(self.simulation.machines) >= MACHINES_MAX or self.simulation.leader() is None:

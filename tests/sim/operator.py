@@ -137,7 +137,9 @@ class Operator:
             seen_by = [other.nid for other in self.machines() if self._has_seen(other, machine)]
             require(not seen_by, "a rolled-back node is refused", machine.nid, seen_by)
         elif (
-            machine is not None and machine.raft is not None and machine.service.shard.role.serving
+            machine is not None
+            and machine.raft is not None
+            and machine.service.replica.role.serving
         ):
             machine.is_rotten = False  # the flipped bit did not matter
         for machine in self.machines():
@@ -183,7 +185,9 @@ class Operator:
         machine.log_event("is asked: %s %s", name, fields)
         future = Future((name, *fields))
         future.add_done_callback(lambda done: machine.log_event("answers %s: %r", name, done.value))
-        machine.serving.soon(machine.service.shard.link.ask, future, ConsensusRequest(name, fields))
+        machine.serving.soon(
+            machine.service.replica.link.ask, future, ConsensusRequest(name, fields)
+        )
 
     def is_settled(self) -> bool:
         """Return whether every node that should be in the cluster is serving."""
@@ -211,16 +215,16 @@ class Operator:
             if member.role == "learner":
                 return f"node {machine.nid} is still a learner"
             if (
-                machine.service.shard.agreement.stall
-                or machine.service.shard.agreement.versions.chooser.foreign
+                machine.service.replica.agreement.stall
+                or machine.service.replica.agreement.versions.chooser.foreign
             ):
                 return f"node {machine.nid} needs data of others"
-            if machine.is_hung or machine.service.shard.checks.monitor.is_undecided:
+            if machine.is_hung or machine.service.replica.checks.monitor.is_undecided:
                 return f"node {machine.nid} hangs, or holds its clients"
-            if machine.service.shard.checks.monitor.comparer.differing():
+            if machine.service.replica.checks.monitor.comparer.differing():
                 return f"node {machine.nid} knows of a difference, so a repair is to come"
-            if machine.service.shard.state.is_stopping:
+            if machine.service.replica.state.is_stopping:
                 return f"node {machine.nid} is about to stop"
-            if not machine.service.shard.role.serving:
-                return f"node {machine.nid} does not serve ({machine.service.shard.role})"
+            if not machine.service.replica.role.serving:
+                return f"node {machine.nid} does not serve ({machine.service.replica.role})"
         return ""

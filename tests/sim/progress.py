@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tests.sim.run import Simulation
 
 PROBE_SECONDS: Final = 0.2
-STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readiness is fresh
+STUCK_SECONDS: Final = 4.0  # longer than a forced transfer, and than a report of readiness is fresh
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
 BUSY_SECONDS: Final = 1.0  # in which each node always has slow writes under way
@@ -66,7 +66,7 @@ class Progress:
         future, service = Future(words), machine.service
         if machine.is_up and machine.port_of_clients is not None:
             machine.call_soon(service.call, Call([*words], 0, future))
-            machine.serving.soon(fatal_errors()(service.shard.flush_replies))
+            machine.serving.soon(fatal_errors()(service.replica.flush_replies))
         return future
 
     async def _probe(self) -> None:
@@ -119,7 +119,7 @@ class Progress:
             return
         name = self.choice(names)
         self._wait_for_bad_timers()
-        if name == "hung program":  # after a takeover, the next one is slower on purpose
+        if name == "hung program":  # after a forced transfer, the next one is slower on purpose
             world.run(world.now + 2 * WARY_SECONDS, lambda: not any(map(_is_wary, others)))
         simulation.log_event("", "one trouble: %s", name)
         simulation.count(f"{name} on a healthy cluster")
@@ -227,11 +227,11 @@ class Progress:
 
 
 def _is_wary(machine: Machine) -> bool:
-    return machine.is_up and machine.service.shard.machines.takeover.is_wary
+    return machine.is_up and machine.service.replica.machines.leader_watch.is_wary
 
 
 def _tests_timer(machine: Machine) -> bool:
-    trials = machine.service.shard.machines.supervisor.trials.pending if machine.is_up else ()
+    trials = machine.service.replica.machines.supervisor.trials.pending if machine.is_up else ()
     return any(call.command.startswith(TIMER_FOR) for call in trials)
 
 
@@ -249,9 +249,9 @@ def _waits_unseen(machines: list[Machine]) -> bool:
     If a node's window has no room beside that call, its other writes wait until the trial ends.
     Here a window may hold one batch. With the shipped limits, it takes a write of 2 MiB.
     """
-    shards = [one.service.shard for one in machines if one.is_up and one.service is not None]
-    is_on_trial = any(shard.machines.supervisor.trials.running for shard in shards)
-    return is_on_trial and any(shard.paths.proposer.flow.unsent_bytes for shard in shards)
+    replicas = [one.service.replica for one in machines if one.is_up and one.service is not None]
+    is_on_trial = any(replica.machines.supervisor.trials.running for replica in replicas)
+    return is_on_trial and any(replica.paths.proposer.flow.unsent_bytes for replica in replicas)
 
 
 def _health(answers: dict[Machine, Future]) -> str:

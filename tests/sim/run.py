@@ -438,14 +438,16 @@ class Simulation:
 
         def even() -> bool:
             members = self.members()
-            return bool(members) and len({m.service.shard.log.applier.index for m in members}) == 1
+            return (
+                bool(members) and len({m.service.replica.log.applier.index for m in members}) == 1
+            )
 
         require(world.run(world.now + 5.0, even) or even(), "all nodes apply the whole log")
         members = self.members()
         first = members[0]
         for other in members[1:]:
             require(
-                other.service.shard.log.applier.index != first.service.shard.log.applier.index
+                other.service.replica.log.applier.index != first.service.replica.log.applier.index
                 or frozen(other.host.store.data) == frozen(first.host.store.data),
                 "the same data on every node",
                 first.nid,

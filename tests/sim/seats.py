@@ -87,7 +87,7 @@ class Buyers(Kind):
                 self._check_indexes(machine)
 
     def _check_indexes(self, machine: Machine) -> None:
-        if not machine.is_up or machine.service is None or machine.service.shard.state.is_loading:
+        if not machine.is_up or machine.service is None or machine.service.replica.state.is_loading:
             return
         lineage = machine.host.machines.versions.lineages["seats"]
         for table in (it for one in lineage.releases.values() for it in one.tables.values()):

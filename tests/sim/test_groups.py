@@ -12,7 +12,7 @@ from pyraft_fast._server.groups.agent import Agent
 from pyraft_fast._server.groups.edits import EditRecorder
 from pyraft_fast._server.groups.moves import Moves
 from pyraft_fast._server.groups.router import DirtyKeys, Router
-from pyraft_fast._server.process.groups import GroupReplica
+from pyraft_fast._server.process.groups import GroupNode
 from tests.sim.groups import GroupPair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
@@ -42,7 +42,7 @@ BUGS = {
     "the source thaws by itself": (Moves, "do_settle", never_taken),
     "a write that cannot be packed fails": (EditRecorder, "record", EditRecorder._add_write),
     "a lone voter gets slots": (Agent, "_check_voters", lambda *_: None),
-    "only flags keep machines in group 0": (GroupReplica, "_retire_machines", lambda _: None),
+    "only flags keep machines in group 0": (GroupNode, "_retire_machines", lambda _: None),
 }
 
 
@@ -96,7 +96,7 @@ def test_disputed_slots_are_reported_once_the_dispute_has_lasted(monkeypatch):
     async def scene(pair, first, second):
         while (first := pair.groups[0].leader()) is None or first.nid != "1":
             await asyncio.sleep(0.1)  # only a leader reports, and group 0 hands over to node 1
-        topology = first.service.shard.agreement.dispatch_table.router.topology
+        topology = first.service.replica.agreement.dispatch_table.router.topology
         monkeypatch.setattr(type(topology), "disputed", lambda *_: 7)
         for seconds, wanted in (1, ""), (4, "7"):
             await asyncio.sleep(seconds)
@@ -126,7 +126,7 @@ def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
         while not getattr(
-            first.service.shard.agreement.dispatch_table.router.touched, "holds_clients", False
+            first.service.replica.agreement.dispatch_table.router.touched, "holds_clients", False
         ):
             await asyncio.sleep(0.0001)
         paused = [process for one in target.members() for process in one.pause("both")]
@@ -148,7 +148,7 @@ def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
         while not getattr(
-            first.service.shard.agreement.dispatch_table.router.touched, "holds_clients", False
+            first.service.replica.agreement.dispatch_table.router.touched, "holds_clients", False
         ):
             await asyncio.sleep(0.0001)
         second.pause("both")
@@ -170,7 +170,7 @@ def sees_all_nodes_up(router):
 def test_every_node_names_the_new_owner_before_the_source_lets_go(monkeypatch):
     async def scene(pair, first, second):
         node = pair.groups[1].state.directory.groups[1].members[0].id
-        routers = [one.service.shard.agreement.dispatch_table.router for one in pair.machines()]
+        routers = [one.service.replica.agreement.dispatch_table.router for one in pair.machines()]
         while not all(map(sees_all_nodes_up, routers)):  # only those that are up are told
             await asyncio.sleep(0.01)
         await pair.send(first, ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node])

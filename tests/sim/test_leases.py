@@ -167,7 +167,7 @@ def test_an_extension_does_not_revive_leases_that_have_ended() -> None:
         assert cluster.request(leader, "seats.taken") == ["ann"]
 
         # This is how the leader gives back the time that a slow write has taken.
-        link = leader.service.shard.link
+        link = leader.service.replica.link
         leader.serving.soon(lambda: link.propose_control([ttl_pause.EXTEND, 5000]))
         cluster.run(LEASE)
         assert taken_seats(cluster) == [["ann"]] * 3

@@ -65,7 +65,7 @@ def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.Mon
         assert not clients.doubts  # except on a node that falls so far behind as to need a snapshot
         scene.until(lambda: leaving.is_gone or simulation.operator.is_settled())
         left = scene.leader()
-        scene.until(lambda: left.service.shard.log.applier.index == left.raft.log.commit)
+        scene.until(lambda: left.service.replica.log.applier.index == left.raft.log.commit)
         for operation in clients.history:
             shown = left.host.store.data["all"].count(operation.argument)
             assert shown in {"ok": [1], "failed": [0], "unknown": [0, 1]}[operation.outcome.value]

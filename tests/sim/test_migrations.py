@@ -91,7 +91,7 @@ def test_every_acknowledged_write_survives(seed: int) -> None:
         def work(count: int) -> None:
             for _ in range(count):
                 node, version = rng.choice(nodes), rng.choice([*RELEASES])
-                if node.service is not None and node.service.shard.state.started.done():
+                if node.service is not None and node.service.replica.state.started.done():
                     seat = f"s{rng.randrange(SEATS)}"
                     calls.append(call(node, f"seats.add@{version}", seat, EURO[version]))
                 world.run(world.now + 0.02, lambda: False)
@@ -112,7 +112,7 @@ def test_every_acknowledged_write_survives(seed: int) -> None:
             deploy(node, 3)
         scene.until(lambda: all(one.service and entry(one).version == 3 for one in nodes), 60)
         scene.until(scene.simulation.operator.is_settled, 30)
-        scene.until(lambda: len({one.service.shard.log.applier.index for one in nodes}) == 1)
+        scene.until(lambda: len({one.service.replica.log.applier.index for one in nodes}) == 1)
         added = Counter(one.cmd[1] for one in calls if one.done() and one.value is None)
         doubts = [one for one in calls if not one.done() or isinstance(one.value, Uncertain)]
         unknown = Counter(one.cmd[1] for one in doubts)

@@ -38,7 +38,7 @@ class Prices(Machine):
 
 def rounds_asked(node: Node) -> int:
     """How often the serving process has asked consensus for a read index."""
-    return node.service.shard.paths.read_queue._contexts
+    return node.service.replica.paths.read_queue._contexts
 
 
 def test_a_sole_voter_reads_without_asking_consensus() -> None:

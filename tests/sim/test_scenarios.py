@@ -76,12 +76,12 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
             value = f"{number:0200}"
             harness.after(number * 0.003, clients.call, leader, None, "set", "set0", value)
         scene.until(lambda: node.raft.log.last > 60)
-        scene.until(lambda: node.service.shard.log.applier.index >= node.raft.log.last)
+        scene.until(lambda: node.service.replica.log.applier.index >= node.raft.log.last)
         scene.cut_off(node)
         node.kill_child()
         scene.until(lambda: node.raft is not None)
-        assert node.raft.log.commit < node.service.shard.log.applier.index
-        node.serving.soon(node.service.shard.log.saving.want, Future(("checkpoint",)), None)
+        assert node.raft.log.commit < node.service.replica.log.applier.index
+        node.serving.soon(node.service.replica.log.saving.want, Future(("checkpoint",)), None)
         driver = node.child.main._node._driver
         scene.until(lambda: driver.snapshot is not None and driver.disk.is_idle())
         assert driver.snapshot.index > node.raft.log.commit
@@ -105,8 +105,10 @@ def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it
             for number in range(60):
                 value = f"{turn}{number:0200}"
                 harness.after(number * 0.003, clients.call, leader, None, "set", "set0", value)
-            scene.until(lambda n=last: leader.service.shard.log.applier.index > n + 50)
-            leader.serving.soon(leader.service.shard.log.saving.want, Future(("checkpoint",)), None)
+            scene.until(lambda n=last: leader.service.replica.log.applier.index > n + 50)
+            leader.serving.soon(
+                leader.service.replica.log.saving.want, Future(("checkpoint",)), None
+            )
             scene.until(lambda n=last: leader.raft.log.first > n + 1)
             scene.mend()
             scene.until(lambda: node.raft.log.commit >= leader.raft.log.commit)
@@ -115,7 +117,7 @@ def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it
         assert node.child.main._node._publisher.named in node.disk.files
         for process in paused:
             process.go_on()
-        scene.until(lambda: node.service.shard.log.applier.index >= leader.raft.log.commit)
+        scene.until(lambda: node.service.replica.log.applier.index >= leader.raft.log.commit)
         assert not node.fatal
         scene.until(scene.simulation.operator.is_settled)
 
@@ -177,7 +179,7 @@ def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() ->
         node.program = 2  # which has a different `own`
         node.kill()
         scene.until(
-            lambda: node.is_up and bool(node.service) and bool(node.service.shard.agreement.stall)
+            lambda: node.is_up and bool(node.service) and bool(node.service.replica.agreement.stall)
         )
         service = node.service
         node.kill_child()
@@ -206,7 +208,7 @@ def test_a_blocked_client_gets_an_element_that_arrives_in_a_snapshot(has_bug: bo
         pushed = leader.raft.log.last
         for _ in range(60):
             scene.until(pusher.send("set", "filler", "x" * 200).done)
-        leader.serving.soon(leader.service.shard.log.saving.want, Future(("checkpoint",)), None)
+        leader.serving.soon(leader.service.replica.log.saving.want, Future(("checkpoint",)), None)
         scene.until(lambda: leader.raft.log.first > pushed + 1)
         scene.mend()
         assert world.run(world.now + 5, answer.done) != has_bug

@@ -19,7 +19,7 @@ def write(scene: QuietCluster, count: int) -> None:
     for number in range(count):
         future = Future(("set",))
         leader.serving.soon(leader.service.call, Call(["set", f"k{number}", "x" * 500], 0, future))
-        leader.serving.soon(leader.service.shard.flush_replies)
+        leader.serving.soon(leader.service.replica.flush_replies)
         scene.until(future.done)
         assert not isinstance(future.value, Exception)
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from pyraft_fast._commands.acl.catalogue import CATEGORIES, Catalogue
 from pyraft_fast._commands.acl.configured import read_users
-from pyraft_fast._commands.acl.redis_only import is_foreign
+from pyraft_fast._commands.acl.redis_only import is_redis_only
 from pyraft_fast._commands.acl.refusals import tried
 from pyraft_fast._commands.acl.renames import read_renames
 from pyraft_fast._commands.acl.user import (
@@ -83,7 +83,7 @@ def knowing(catalogue: Catalogue) -> Knows:
     """Return a function that validates the command or category in a rule."""
 
     def knows(sign: str, name: str) -> str:
-        if is_foreign(name):
+        if is_redis_only(name):
             return ""
         if name[:1] == "@":
             return "" if name[1:] in CATEGORIES or name[1:] in catalogue.categories() else UNKNOWN

@@ -24,7 +24,7 @@ NAMES: Final = frozenset(_NAMES.split())
 MODULES: Final = frozenset({"bf", "cf", "cms", "ft", "json", "tdigest", "topk", "ts"})
 
 
-def is_foreign(name: str) -> bool:
+def is_redis_only(name: str) -> bool:
     """Whether a lower-case name in a rule belongs to one of those servers."""
     module, _, command = name.partition(".")
     return name in NAMES or (module in MODULES and command.isidentifier())

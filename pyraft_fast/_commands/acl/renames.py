@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
-from pyraft_fast._commands.acl.redis_only import is_foreign
+from pyraft_fast._commands.acl.redis_only import is_redis_only
 from pyraft_fast._commands.acl.run_as import AS, AS_READER
 from pyraft_fast._commands.envelope import inner_command, is_wrapped, replace_inner
 from pyraft_fast._config.syntax import Directive
@@ -20,7 +20,7 @@ def read_renames(lines: Sequence[Directive], catalogue: Catalogue) -> dict[str, 
             raise line.error('rename-command takes a command and its new name, or "" to remove it')
         old, new = (word.lower() for word in line.words)
         meaning = meanings.get(old, old)
-        if not (meaning and (catalogue.look_up(meaning) or is_foreign(meaning))):
+        if not (meaning and (catalogue.look_up(meaning) or is_redis_only(meaning))):
             raise line.error("rename-command: there is no such command, or it is renamed already")
         meanings[old] = ""
         if new and (meanings[new] if new in meanings else catalogue.look_up(new)):

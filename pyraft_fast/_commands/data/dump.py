@@ -16,7 +16,7 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.keys import type_name
 from pyraft_fast._commands.data.records import (
     RECORD,
-    Record,
+    TypedValue,
     collection_kind,
     dump_record,
     record_of,
@@ -304,7 +304,7 @@ def _restored(store: Store, key: str, payload: bytes) -> object:
     return stored_value(record)
 
 
-def _continued(value: Any, piece: Record) -> object:
+def _continued(value: Any, piece: TypedValue) -> object:
     kind = collection_kind(piece.value)
     if kind is None or kind != collection_kind(value):
         raise CommandError("the payload continues a collection that this key does not hold")

@@ -26,11 +26,11 @@ from pyraft_fast._store.unstorable import parts
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import BadPayload, ProtocolError, StorageError
 
-RECORD: Final = "record"  # the kind of a `Value` that holds a `Record`
+RECORD: Final = "record"  # the kind of a `Value` that holds a `TypedValue`
 _CODES: Final = (codes.PLAIN, codes.LIST, codes.HASH, codes.SET, codes.TREE, codes.TAGGED)
 
 
-class Record(NamedTuple):
+class TypedValue(NamedTuple):
     """A value that Redis' format would change."""
 
     value: Any
@@ -47,18 +47,18 @@ def collection_kind(value: object) -> str | None:
     return SET if type(value) is RedisSet else None
 
 
-def record_of(code: int, plain: Any, shift_ms: int) -> Record | None:
+def record_of(code: int, plain: Any, shift_ms: int) -> TypedValue | None:
     """Convert the result of `codes.freeze`. Returns None if Redis' format holds it exactly."""
     if _is_flat(code, plain):
         return None
     value = codes.thaw(code, plain)
     if type(value) is not ExpiringHash:
-        return Record(value, {})
+        return TypedValue(value, {})
     ends_ms = {}
     for field in value:
         if (deadline := value.deadline(field)) is not None:
             ends_ms[field] = deadline + shift_ms if deadline >= 0 else -deadline
-    return Record(dict(value), ends_ms)
+    return TypedValue(dict(value), ends_ms)
 
 
 def _is_flat(code: int, plain: Any) -> bool:
@@ -77,7 +77,7 @@ def _are_texts(values: Iterable[object]) -> bool:
     return all(issubclass(kind, str) for kind in set(map(type, values)))
 
 
-def dump_record(record: Record, flat: Value | None = None) -> bytes:
+def dump_record(record: TypedValue, flat: Value | None = None) -> bytes:
     """Encode a payload. `flat` is the form for Redis, if it is to have one."""
     if type(record.value) is bytes:
         return seal([write_value(flat or (STRING, text(record.value)), 0), TYPED_MARK])
@@ -85,18 +85,18 @@ def dump_record(record: Record, flat: Value | None = None) -> bytes:
     return seal([b"" if flat is None else write_value(flat, 0), TYPED_MARK, typed])
 
 
-def restore_record(payload: bytes) -> Record | None:
+def restore_record(payload: bytes) -> TypedValue | None:
     """Decode a payload, or return None if it has no typed part. Raises like `restore_value`."""
     found = split_typed(payload)
     if found is None:
         return None
     flat, typed = found
     if not typed and flat is not None and flat[0] == STRING:
-        return Record(raw(str(flat[1])), {})
+        return TypedValue(raw(str(flat[1])), {})
     try:
         code, plain, ends_ms, continues = unpackb(typed)
         if code in _CODES:
-            record = Record(codes.thaw(code, plain), dict(ends_ms), continues is True)
+            record = TypedValue(codes.thaw(code, plain), dict(ends_ms), continues is True)
             if _is_valid(record):
                 return record
     except (
@@ -111,7 +111,7 @@ def restore_record(payload: bytes) -> Record | None:
     raise BadPayload("its typed part holds what cannot be restored")
 
 
-def _is_valid(record: Record) -> bool:
+def _is_valid(record: TypedValue) -> bool:
     """Anyone can send a payload, and what it holds must not break commands or snapshots."""
     if record.ends_ms and (type(record.value) is not dict or record.continues):
         return False
@@ -131,7 +131,7 @@ def _has_times(value: object) -> bool:
     return False
 
 
-def stored_value(record: Record) -> object:
+def stored_value(record: TypedValue) -> object:
     """The value to store for a record."""
     if not record.ends_ms:
         return record.value

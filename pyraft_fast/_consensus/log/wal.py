@@ -167,7 +167,7 @@ class Wal:
 
         wal = cls(folder, identity, disk, segment_bytes)
         try:
-            wal._take_over(on_disk, start)
+            wal._adopt(on_disk, start)
         except BaseException:
             wal._close_files()
             raise
@@ -189,7 +189,7 @@ class Wal:
             str(torn) if torn else None,
         )
 
-    def _take_over(self, on_disk: LogOnDisk, start: int) -> None:
+    def _adopt(self, on_disk: LogOnDisk, start: int) -> None:
         """Open an existing log, erase its torn end, and make it all durable."""
         for segment in on_disk.segments:
             newest = segment is on_disk.segments[-1]

@@ -27,9 +27,9 @@ from pyraft_fast.machines._values import models, record_classes
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, Scalar
 from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.hooks import rebuilder
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.plain import encode
-from pyraft_fast.machines._values.purpose import TRIAL, Purpose
+from pyraft_fast.machines._values.purpose import TRY_STORE, Purpose
 from pyraft_fast.machines._values.rare_codecs import Deque
 from pyraft_fast.machines._values.times import real_class
 from pyraft_fast.machines._values.value_type import ValueType
@@ -73,9 +73,9 @@ class FormerBuilder(Level9Builder):
         return None
 
     def build_other(self, hint: Any) -> Codec:
-        return self.or_foreign(hint, partial(Scalar, hint))
+        return self.or_opaque(hint, partial(Scalar, hint))
 
-    def two_formats(self, hint: Any, exact: Codec, json_codec: Foreign | None) -> Codec:
+    def two_formats(self, hint: Any, exact: Codec, json_codec: Opaque | None) -> Codec:
         return json_codec or exact
 
     def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
@@ -108,7 +108,9 @@ def former_shape(shape: Shape) -> Shape:
             # That release would not start. pydantic has a RuntimeError for a quoted name.
             with suppress(msgspec.ValidationError, TypeError, RuntimeError):
                 default = shape.fields[name].fetch(stored)
-                defaults[name] = encode(fields[name].root.lower(default, TRIAL))  # it never warns
+                defaults[name] = encode(
+                    fields[name].root.lower(default, TRY_STORE)
+                )  # it never warns
     return shape._replace(
         tables={
             name: (former_type(keys), former_type(values))
@@ -116,7 +118,7 @@ def former_shape(shape: Shape) -> Shape:
         },
         fields=fields,
         defaults=defaults,
-        methods={name: method.with_forms(former_type) for name, method in shape.methods.items()},
+        methods={name: method.with_types(former_type) for name, method in shape.methods.items()},
         converters={
             name: step._replace(old=former_type(step.old))
             for name, step in shape.converters.items()

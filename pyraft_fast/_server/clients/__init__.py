@@ -6,7 +6,7 @@ A Redis client expects one server that runs its commands one after another. Here
 committed by Raft first, and a read usually waits for a *round* of heartbeats that proves the data
 current. So many commands are in flight at once. This package keeps them in order, bounds their
 memory, and holds each client's own state, such as its user and subscriptions. The other half of the
-process, the *shard*, applies the log and owns the data.
+process, the *replica*, applies the log and owns the data.
 
     a Redis client ─► Dispatcher ─┐         ┌─ write ─► batch ─► log ─┐    Connection
                                   ├─► gate ─┤                         ├─►  or Call

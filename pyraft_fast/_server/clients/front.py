@@ -17,7 +17,7 @@ from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
 from pyraft_fast._server.clients.client_memory import ClientMemory
-from pyraft_fast._server.clients.interfaces import Client, WorkerClient
+from pyraft_fast._server.clients.interfaces import Client, ProcessClient
 from pyraft_fast._server.clients.program.calls import CallQueue
 from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
@@ -91,7 +91,7 @@ class Front:
         self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
 
         self.clients: dict[int, Client] = {}  # by id; see also `connection.connections_of`
-        self.workers: dict[WorkerClient, None] = {}  # a web server's other workers
+        self.workers: dict[ProcessClient, None] = {}  # a web server's other workers
         self.held: dict[Client, None] = {}  # see `hold`
         self.monitors: dict[Client, None] = {}
         self.promised: dict[Key, int] = {}  # by key: blocked commands whose pop is in flight
@@ -202,7 +202,7 @@ class Front:
         """Drop all unsent answers and abort all connections, because our data may be wrong."""
         error = Uncertain(f"{reason}; the command may have been executed")
         # Python calls and transactions that have an unsent answer are in `senders_to_flush`.
-        senders: list[Requester | Client | WorkerClient] = [
+        senders: list[Requester | Client | ProcessClient] = [
             *self.proposer.senders_to_flush,
             *self.clients.values(),
             *self.workers,

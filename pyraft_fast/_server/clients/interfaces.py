@@ -51,8 +51,8 @@ class Client(Protocol):
     def release_socket(self, null_fd: int) -> None: ...
 
 
-class WorkerClient(Protocol):
-    """A `WorkerConnection` from another process of a web server, which `Front` has to close."""
+class ProcessClient(Protocol):
+    """A `ProcessConnection` from another process of a web server, which `Front` has to close."""
 
     fd: int
 

@@ -1,4 +1,4 @@
-"""Decides what a shard can do for clients now: serve reads, propose writes, or hold them all."""
+"""Decides what a replica can do for clients now: serve reads, propose writes, or hold them all."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.dispatch.rounds import Barrier
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._store.agreement import LEVEL_MIN
@@ -33,7 +33,7 @@ class AvailabilityOwner(Protocol):
 class Standing(NamedTuple):
     """The parts that know whether this node's data can be used."""
 
-    state: ShardState
+    state: ReplicaState
     roles: Roles
     clocks: Clocks
     versions: Versions
@@ -76,7 +76,7 @@ class Availability:
         self._let_write()
 
     def update_loading(self) -> None:
-        """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
+        """Hold clients while the replica is blocked or incomplete, and resume them afterwards."""
         if self._holds_clients():
             self._hold()
         else:

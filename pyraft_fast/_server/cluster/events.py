@@ -1,4 +1,4 @@
-"""Reports what happens to a shard: in the log, on the status page and through callbacks."""
+"""Reports what happens to a replica: in the log, on the status page and through callbacks."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def is_down(peer: Mapping[str, Any]) -> bool:
 
 
 class Events:
-    """A shard's recent events and its callbacks. Loop thread only."""
+    """A replica's recent events and its callbacks. Loop thread only."""
 
     def __init__(self, host: Host, callbacks: Callbacks, system: System) -> None:
         self._host = host

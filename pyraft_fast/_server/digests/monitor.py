@@ -8,11 +8,11 @@ tells `_server.repair`, which may call back:
 - `forget`, to compare afresh after a repair;
 - `halt`, to stop this node with a message that names the entry and the command.
 
-The shard calls `turn` after it has applied entries, `receive` for each note, `members` for each new
-membership, and `tick` every second. New information leads to `_changed`, which acts on it.
+The replica calls `turn` after it has applied entries, `receive` for each note, `members` for each
+new membership, and `tick` every second. New information leads to `_changed`, which acts on it.
 
 Two things can be held, independently of each other. *Clients* are held after a difference: while
-our `is_undecided` is set, the shard admits no commands on the data. *Replies* are held routinely,
+our `is_undecided` is set, the replica admits no commands on the data. *Replies* are held routinely,
 but only in mode `all`: the `holder` keeps each until a majority agrees up to its entry.
 
 We ask the comparer these questions:
@@ -50,7 +50,7 @@ from pyraft_fast._server.digests.running_digest import ALL, RunningDigest
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast.errors import ProtocolError
 
@@ -72,7 +72,7 @@ CURE: Final = (
 class DivergenceMonitor:
     """Compares this node with the others, and holds its clients. Loop thread only.
 
-    It calls into the shard through four functions:
+    It calls into the replica through four functions:
 
     - `arm` starts the timer that calls `sweep`.
     - `on_wrong` must discard all replies that have not been sent yet.
@@ -87,7 +87,7 @@ class DivergenceMonitor:
         settings: Settings,
         disk: Disk,
         link: Link,
-        state: ShardState,
+        state: ReplicaState,
         arm: Callable[[], None],
         on_wrong: Callable[[], None],
         on_hold_changed: Callable[[], None],
@@ -160,8 +160,8 @@ class DivergenceMonitor:
             if waited or self.holder is not None:
                 self._changed()
 
-        # To save time, the shard skips this method while the flag is off. A new digest or a report
-        # from another node turns it on again.
+        # To save time, the replica skips this method while the flag is off. A new digest or a
+        # report from another node turns it on again.
         running_digest.needs_monitor = comparer.waits or comparer.is_asked_for_all
 
     def _is_due(self) -> bool:

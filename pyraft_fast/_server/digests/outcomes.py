@@ -28,8 +28,8 @@ logged and never stop the node. `_storage.outcomes` has the file format.
     may_accept    has an operator allowed the results to change?
     has_others    does the cluster have other members?
 
-The shard calls `open` when consensus has started. The applier then calls `skip_to` after loading a
-snapshot, and `check` after an entry. Each turn calls `write` before it sends replies, so a reply
+The replica calls `open` when consensus has started. The applier then calls `skip_to` after loading
+a snapshot, and `check` after an entry. Each turn calls `write` before it sends replies, so a reply
 does not leave before its record is in the file. `tick` runs every second.
 
 `ProgramFiles` keeps checksums of the program's modules in the node's folder. `read` loads those of
@@ -89,7 +89,7 @@ class OutcomeCheck(Protocol):
 
 
 class OutcomeLog:
-    """The recorded outcomes of one shard. Loop thread only."""
+    """The recorded outcomes of one replica. Loop thread only."""
 
     def __init__(
         self,

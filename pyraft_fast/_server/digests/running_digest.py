@@ -80,7 +80,7 @@ class RunningDigest:
         self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
         self.has_peers = True  # somebody may ask for details
         self.has_new_outcomes = False  # the others have not been told the sum that includes them
-        self.needs_monitor = bool(self.every)  # the shard must call `DivergenceMonitor.turn`
+        self.needs_monitor = bool(self.every)  # the replica must call `DivergenceMonitor.turn`
 
         self._store = store
         self._known: dict[int, tuple[int | None, int, int]] = {}  # by index: digest and both sums

@@ -5,7 +5,7 @@ from pyraft_fast._server.dispatch.requester cimport Requester
 
 @cython.final
 cdef class ReadGroup:
-    cdef public str level
+    cdef public str read_level
     cdef public long long context, asked_ns, clock_ms
     cdef public Py_ssize_t count
     cdef public double deadline
@@ -18,7 +18,7 @@ cdef class ReadGroup:
 
 
 @cython.locals(group=ReadGroup)
-cpdef ReadGroup read_group(str level, bint confirmed=*)
+cpdef ReadGroup read_group(str read_level, bint confirmed=*)
 
 
 cdef class Rounds:

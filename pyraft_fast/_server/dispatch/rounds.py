@@ -25,11 +25,11 @@ class ReadGroup:
     The reads themselves are queued in their `requesters`. `context` is the number of the request,
     `asked_ns` the local time before it was sent, and `clock_ms` the cluster's time in the reply.
 
-    `level` names the read level, `count` is the number of reads for statistics, and `deadline` is
-    the loop time at which they time out, or 0 before the first has joined.
+    `read_level` names the read level, `count` is the number of reads for statistics, and `deadline`
+    is the loop time at which they time out, or 0 before the first has joined.
     """
 
-    level: str
+    read_level: str
     context: int
     count: int
     asked_ns: int
@@ -48,10 +48,10 @@ class ReadGroup:
         self.requesters.clear()
 
 
-def read_group(level: str, confirmed: bool = False) -> ReadGroup:
+def read_group(read_level: str, confirmed: bool = False) -> ReadGroup:
     """A group without reads. In compiled code, this is cheaper than a constructor."""
     group = ReadGroup.__new__(ReadGroup)
-    group.level = level
+    group.read_level = read_level
     group.confirmed = confirmed
     group.requesters = []
     group.error = None
@@ -102,7 +102,7 @@ class Rounds:
     def take(self) -> ReadGroup:
         """Open a new group, and return the previous one."""
         group = self.open
-        self.open = read_group(self.open.level)
+        self.open = read_group(self.open.read_level)
         return group
 
 

@@ -86,7 +86,13 @@ from pyraft_fast._store.databases import name_in
 from pyraft_fast._store.handler_warnings import OTHER_DATABASE
 from pyraft_fast._store.rules import GROUPED_HANDLERS, TEXT_PINS
 from pyraft_fast._store.selection import within
-from pyraft_fast._store.targets import NOWHERE, SYSTEM_TARGET, database_of, target_of, worker_of
+from pyraft_fast._store.targets import (
+    NOWHERE,
+    SYSTEM_TARGET,
+    database_of,
+    table_offset_of,
+    target_of,
+)
 from pyraft_fast._store.value_check import writing
 from pyraft_fast._store.watches import EXEC, WATCH
 from pyraft_fast._store.words import Handler, Words
@@ -215,7 +221,7 @@ class DispatchTable:
         change that would clear the caches.
         """
         version, level = self.version, self._host.store.level
-        worker = worker_of(target)
+        worker = table_offset_of(target)
         spec = self._spec(worker, name)
         if spec is None:
             error = self._versions.elsewhere(worker, name)  # TRYAGAIN, if other nodes have it
@@ -340,7 +346,7 @@ class DispatchTable:
             return known
 
         version = self.version
-        spec = self._logged_spec(worker_of(target), name)
+        spec = self._logged_spec(table_offset_of(target), name)
         if spec is None:
             return None
         spec = as_replayed(spec, self._host.store.level, target, name)  # as that level ran it
@@ -349,7 +355,7 @@ class DispatchTable:
             refusal := self._host.store.databases.repairs.refusal(spec.name)
         ):
             return self._refusing(name, refusal)
-        spec = confined_for_log(self.router, spec, worker_of(target))
+        spec = confined_for_log(self.router, spec, table_offset_of(target))
 
         # This name goes into the digests that nodes compare, so it must be the same on all of them.
         shown = name_in(name.lower(), database_of(target)) if database_of(target) else spec.name

@@ -22,7 +22,7 @@ from pyraft_fast._server.groups.handler_checks import (
 )
 from pyraft_fast._server.groups.keys import no_keys
 from pyraft_fast._server.groups.links import Links
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._server.groups.siblings import Siblings, is_launched
 from pyraft_fast._server.groups.state import FIRST, State
 from pyraft_fast._server.groups.topology import ListingUpdate, voters_needed
@@ -50,29 +50,29 @@ AGAIN_SECONDS: Final = 10.0  # before a warning or a handover is repeated
 class Agent:
     """Looks at the state regularly, and starts the jobs that are due."""
 
-    def __init__(self, replica: Replica) -> None:
-        self.replica = replica
-        self.trust = Trust(replica.settings, replica.host.log_warn)
-        self.links = Links(replica, self.trust)
-        self.gossip = Gossip(replica, self.links)
-        self.forwarder = Forwarder(replica, self.links)
-        self._router = replica.router
-        number = replica.settings.group_number
+    def __init__(self, local_node: LocalNode) -> None:
+        self.local_node = local_node
+        self.trust = Trust(local_node.settings, local_node.host.log_warn)
+        self.links = Links(local_node, self.trust)
+        self.gossip = Gossip(local_node, self.links)
+        self.forwarder = Forwarder(local_node, self.links)
+        self._router = local_node.router
+        number = local_node.settings.group_number
         if number is not None and is_launched():
-            self._router.siblings = Siblings(replica, self.links, number)
+            self._router.siblings = Siblings(local_node, self.links, number)
         self._jobs: dict[str, Future] = {}
         self._progress: tuple[Any, float] = None, 0.0  # of the import, and when it was made
         self._hand_over_at: float | None = None
         self._voters: list[str] = []
-        self._warn_at = replica.loop.time() + AGAIN_SECONDS
-        self._timer = replica.loop.call_soon(self._tick)
+        self._warn_at = local_node.loop.time() + AGAIN_SECONDS
+        self._timer = local_node.loop.call_soon(self._tick)
         self._is_resting = False
 
     def wake(self) -> None:
         """The state has changed, so there may be work."""
         if self._is_resting:
             self._timer.cancel()
-            self._timer, self._is_resting = self.replica.loop.call_soon(self._tick), False
+            self._timer, self._is_resting = self.local_node.loop.call_soon(self._tick), False
 
     def stop(self) -> None:
         """The cluster has no groups any more."""
@@ -81,9 +81,9 @@ class Agent:
 
     def change(self, words: Words) -> Future:
         """Change users, functions or settings in all groups."""
-        if words[0] in (users.SET, users.DELETE) and not self.replica.settings.has_secret:
+        if words[0] in (users.SET, users.DELETE) and not self.local_node.settings.has_secret:
             raise CommandError(f"users could lock the groups out of each other; first {ADVICE}")
-        return self.replica.answer(partial(self._change, words))
+        return self.local_node.answer(partial(self._change, words))
 
     async def _change(self, words: Words) -> object:
         if words[0] == SHARE and BASE_STEPS in words[1]:
@@ -96,18 +96,20 @@ class Agent:
         return await self.links.call(FIRST, "change", packb(words))
 
     def _tick(self) -> None:
-        replica, state, siblings = self.replica, self._router.state, self._router.siblings
-        if replica.is_stopped:
+        local_node, state, siblings = self.local_node, self._router.state, self._router.siblings
+        if local_node.is_stopped:
             return
 
         is_busy = not (state and state.cluster) or state.unfinished or state.stale or state.shares
         self._is_resting = not is_busy
-        self._timer = replica.loop.call_later(TICK_SECONDS if is_busy else REST_SECONDS, self._tick)
+        self._timer = local_node.loop.call_later(
+            TICK_SECONDS if is_busy else REST_SECONDS, self._tick
+        )
 
-        if state is not None and replica.settings.group_number not in (None, state.number):
-            replica.host.fail(f"this node belongs to group {state.number}; correct --group", 2)
+        if state is not None and local_node.settings.group_number not in (None, state.number):
+            local_node.host.fail(f"this node belongs to group {state.number}; correct --group", 2)
         elif state is None or not state.cluster:
-            if replica.is_current:
+            if local_node.is_current:
                 self._start("join", self._join)
         else:
             for group in state.directory.groups.keys() - {state.number}:
@@ -116,13 +118,13 @@ class Agent:
                     self._start(f"sibling {group}", partial(siblings.follow, group))
             self._spread_leaders(state, self.gossip.report().down)
 
-            is_locked = replica.is_current and replica.settings.password is not None
+            is_locked = local_node.is_current and local_node.settings.password is not None
             if is_locked and shared.is_open(self._router.store):
                 self._start("close", partial(self.links.call, FIRST, "close"))
 
-            if replica.is_leading:
-                if needs_newer_level(replica):
-                    replica.want_level(GROUPED_HANDLERS)
+            if local_node.is_leading:
+                if needs_newer_level(local_node):
+                    local_node.want_level(GROUPED_HANDLERS)
                 self._keep_directory(state)
                 self._move_slots(state)
 
@@ -133,36 +135,40 @@ class Agent:
             await job()
 
         if name not in self._jobs or self._jobs[name].done():
-            self._jobs[name] = self.replica.spawn(run())
+            self._jobs[name] = self.local_node.spawn(run())
 
     async def _join(self) -> None:
-        replica, router, settings = self.replica, self._router, self.replica.settings
+        local_node, router, settings = self.local_node, self._router, self.local_node.settings
         try:
             if router.state is None:
                 self._check_fit()
-                listing = listing_of(replica, secrets.token_hex(16))
-                await replica.log(BEGIN, settings.group_number, settings.group_count, listing)
+                listing = listing_of(local_node, secrets.token_hex(16))
+                await local_node.log(BEGIN, settings.group_number, settings.group_count, listing)
             state = router.state
-            if state is not None and not state.cluster and replica.is_leading:
-                arguments = state.number, listing_of(replica, state.token), bool(settings.password)
-                await replica.log("adopt", await self.links.call(FIRST, "join", *arguments))
-                replica.host.log_info(f"group {state.number} has joined the cluster")
+            if state is not None and not state.cluster and local_node.is_leading:
+                arguments = (
+                    state.number,
+                    listing_of(local_node, state.token),
+                    bool(settings.password),
+                )
+                await local_node.log("adopt", await self.links.call(FIRST, "join", *arguments))
+                local_node.host.log_info(f"group {state.number} has joined the cluster")
         except (*SURELY_NOT, Uncertain) as error:
             router.obstacle = str(error)
             self._warn_rarely(f"this group has not joined the cluster yet: {error}")
         except RaftException as error:
-            replica.host.fail(f"this group cannot join the cluster: {error}", 2)
+            local_node.host.fail(f"this group cannot join the cluster: {error}", 2)
 
     def _warn_rarely(self, text: str) -> None:
-        if self.replica.loop.time() >= self._warn_at:
-            self._warn_at = self.replica.loop.time() + AGAIN_SECONDS
-            self.replica.host.log_warn(text)
+        if self.local_node.loop.time() >= self._warn_at:
+            self._warn_at = self.local_node.loop.time() + AGAIN_SECONDS
+            self.local_node.host.log_warn(text)
 
     def _check_fit(self) -> None:
         """Raise ConfigError before a cluster that could not work as a group becomes one."""
-        if self._router.store.databases.users.rules() and not self.replica.settings.has_secret:
+        if self._router.store.databases.users.rules() and not self.local_node.settings.has_secret:
             raise ConfigError(f"this cluster has users; {ADVICE}")
-        for spec in own_handlers(self.replica).values():
+        for spec in own_handlers(self.local_node).values():
             if not layout_of(spec):
                 raise ConfigError(str(no_keys(spec.name)))
 
@@ -174,12 +180,12 @@ class Agent:
 
     def _keep_directory(self, state: State) -> None:
         async def pull(group: int) -> None:
-            await self.replica.log("adopt", await self.links.call(group, "shared"))
+            await self.local_node.log("adopt", await self.links.call(group, "shared"))
 
-        listing = listing_of(self.replica, state.token)
+        listing = listing_of(self.local_node, state.token)
         listed = state.directory.groups.get(state.number)
         if listed is not None and listed.members != listing.members:
-            raft_cluster = self.replica.host.engine.status.members.cluster
+            raft_cluster = self.local_node.host.engine.status.members.cluster
             update = ListingUpdate(listing.token, listing.members, raft_cluster=raft_cluster)
             self._start("update", partial(self._update_listing, state.number, update))
 
@@ -199,11 +205,11 @@ class Agent:
         """A share is dealt only once, so it waits until its move is safe and can succeed."""
         try:
             self._check_voters(group)
-            await check_target(self.replica, self.links, group)
+            await check_target(self.local_node, self.links, group)
         except RaftException as error:
             self._warn_rarely(f"group {group} has not got its slots yet: {error}")
         else:
-            await self.replica.log("deal", group)
+            await self.local_node.log("deal", group)
 
     def _check_voters(self, group: int) -> None:
         """Raise TryAgain unless another group survives as many failures as this one.
@@ -214,7 +220,7 @@ class Agent:
         report = self._router.topology.reports.get(group)
         if report is None or not report.voters:
             raise TryAgain("it has not reported its voters; finish its upgrade")
-        needed = voters_needed(len(self.replica.voters()))
+        needed = voters_needed(len(self.local_node.voters()))
         if len(report.voters) < needed:
             raise TryAgain(
                 f"it has {len(report.voters)} of the {needed} voters that it needs to be as safe "
@@ -224,11 +230,11 @@ class Agent:
             raise TryAgain("one of its voters is not ready; start or remove that node")
 
     def _move_slots(self, state: State) -> None:
-        replica, now = self.replica, self.replica.loop.time()
+        local_node, now = self.local_node, self.local_node.loop.time()
         if state.outgoing:
-            self._start("export", partial(mover.export, replica, self.links))
+            self._start("export", partial(mover.export, local_node, self.links))
         if state.stale:
-            self._start("sweep", partial(mover.sweep, replica))
+            self._start("sweep", partial(mover.sweep, local_node))
 
         # A target imports from one source at a time, so a dead source would block all others.
         # Giving up is safe even if that source is frozen, because our log decides.
@@ -239,31 +245,33 @@ class Agent:
                 self._progress = progress, now
             elif now - self._progress[1] > IMPORT_SILENCE_SECONDS:
                 arguments = token, number, "the source has gone silent"
-                self._start("give up", partial(replica.log, "settle", *arguments))
+                self._start("give up", partial(local_node.log, "settle", *arguments))
 
     def _spread_leaders(self, state: State, down: list[str]) -> None:
         """Let the n-th voter lead group n.
 
         This is done once after that voter or this node has started, so RAFT TRANSFER is not undone.
         """
-        replica, now = self.replica, self.replica.loop.time()
-        voters = sorted(member["nid"] for member in replica.members() if member["role"] == "voter")
-        if replica.settings.group_count == 1 or len(voters) < 2:
+        local_node, now = self.local_node, self.local_node.loop.time()
+        voters = sorted(
+            member["nid"] for member in local_node.members() if member["role"] == "voter"
+        )
+        if local_node.settings.group_count == 1 or len(voters) < 2:
             return
 
         wanted = voters[state.number % len(voters)]
-        if replica.leader == wanted:
+        if local_node.leader == wanted:
             self._hand_over_at = None
         elif member_id(state.token, wanted) in down or voters != self._voters:
             self._hand_over_at = now + SETTLED_SECONDS
         elif now > (self._hand_over_at or now) and not state.unfinished and self._may_lead(wanted):
             self._hand_over_at = now + AGAIN_SECONDS
-            replica.transfer(wanted)
+            local_node.transfer(wanted)
         self._voters = voters
 
     def _may_lead(self, nid: str) -> bool:
         """Whether this node leads, `nid` is fit, and priorities would not move the lead on."""
-        voters = [member for member in self.replica.members() if member["role"] == "voter"]
+        voters = [member for member in self.local_node.members() if member["role"] == "voter"]
         fit = {voter["nid"]: voter.get("priority", 0) for voter in voters if voter.get("fit")}
-        highest = max([self.replica.settings.priority, *fit.values()])
-        return self.replica.is_leading and fit.get(nid) == highest
+        highest = max([self.local_node.settings.priority, *fit.values()])
+        return self.local_node.is_leading and fit.get(nid) == highest

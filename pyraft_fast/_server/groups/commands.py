@@ -61,14 +61,18 @@ class GroupCommands:
     """The handlers of one node."""
 
     def __init__(self, agent: Agent) -> None:
-        self._agent, self._replica, self._router = agent, agent.replica, agent.replica.router
+        self._agent, self._local_node, self._router = (
+            agent,
+            agent.local_node,
+            agent.local_node.router,
+        )
         self._subcommands: dict[str, Callable[[Words], object]] = {  # of CLUSTER, besides VIEWS
             "KEYSLOT": lambda words: slot_of(words[2]),
             "COUNTKEYSINSLOT": lambda words: len(self._keys(words[2])),
             "GETKEYSINSLOT": self._get_keys,
             "MIGRATESLOTS": self._migrate,
             "GETSLOTMIGRATIONS": lambda _: self._read(lambda: TopologyView(agent).migrations()),
-            "CANCELSLOTMIGRATIONS": lambda _: self._confirm(self._replica.log, "cancel"),
+            "CANCELSLOTMIGRATIONS": lambda _: self._confirm(self._local_node.log, "cancel"),
             "REPLICAS": self._replicas,
             "SLAVES": self._replicas,
             "FORGET": self._forget,
@@ -96,8 +100,8 @@ class GroupCommands:
         agent.trust.check(caller.proof, caller.is_authenticated and not caller.is_restricted)
         if step != ("CALL", 6):
             raise syntax_error()
-        request = GroupRequest(self._replica, agent.links, agent.gossip, words[2])
-        return self._replica.spawn(request.answer(words[3], words[4], raw(words[5])))
+        request = GroupRequest(self._local_node, agent.links, agent.gossip, words[2])
+        return self._local_node.spawn(request.answer(words[3], words[4], raw(words[5])))
 
     def _function(self, node: Context, words: Words) -> object:
         if option(words[1]) in ("DELETE", "FLUSH", "LOAD", "RESTORE"):
@@ -108,14 +112,14 @@ class GroupCommands:
         async def read() -> object:
             return function()
 
-        return self._replica.answer(read)
+        return self._local_node.answer(read)
 
     def _confirm(self, act: Callable[..., Any], *arguments: Any) -> object:
         async def confirm() -> Status:
             await act(*arguments)
             return OK
 
-        return self._replica.answer(confirm)
+        return self._local_node.answer(confirm)
 
     def _cluster(self, node: Context, words: Words) -> object:
         SPECS["cluster"].subcommand_in(words)  # checks the name and the number of words
@@ -168,13 +172,13 @@ class GroupCommands:
                 raise CommandError(str(error)) from None
             wanted.append((self._group_of(words[end + 1]), slots))
             at = end + 2
-        return self._confirm(self._replica.log, "plan", wanted)
+        return self._confirm(self._local_node.log, "plan", wanted)
 
     def _ungroup(self, words: Words) -> object:
         check_end(self._router.joined)
-        if self._replica.settings.group_number is not None:
+        if self._local_node.settings.group_number is not None:
             raise CommandError("first restart every node without --groups and --group")
-        return self._confirm(self._replica.propose, [ENTRY, END, encode([])])
+        return self._confirm(self._local_node.propose, [ENTRY, END, encode([])])
 
     def _forget(self, words: Words) -> object:
         return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

@@ -14,7 +14,7 @@ from typing import Final
 from pyraft_fast._base.limits import FORWARD_BYTES_MAX, FORWARD_SECONDS_MAX, KIB
 from pyraft_fast._native._entry import packb
 from pyraft_fast._server.groups.links import Links
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import SURELY_NOT, RaftException
 from pyraft_fast.future import Future
@@ -51,9 +51,9 @@ class Backlog:
 class Forwarder:
     """Sends messages and elements on to other groups. Loop thread only."""
 
-    def __init__(self, replica: Replica, links: Links) -> None:
+    def __init__(self, local_node: LocalNode, links: Links) -> None:
         self.dropped = 0  # messages, counted once for each group that may have missed them
-        self._replica, self._links = replica, links
+        self._local_node, self._links = local_node, links
         self._backlogs: dict[int, Backlog] = {}
         self._sender = secrets.token_hex(8)
         self._serial = self._writes = 0
@@ -65,13 +65,13 @@ class Forwarder:
 
     def publish(self, channel: str, text: str) -> None:
         """A PUBLISH is being applied."""
-        router = self._replica.router
+        router = self._local_node.router
         if router.state is None or not router.store.channels.broadcaster.is_own():
             return
         for group in router.state.directory.groups.keys() - {router.state.number}:
             if group not in self._backlogs:
                 self._backlogs[group] = Backlog()
-                self._replica.spawn(self._drain(group, self._backlogs[group]))
+                self._local_node.spawn(self._drain(group, self._backlogs[group]))
             self.dropped += not self._backlogs[group].add([channel, text])
 
     async def _drain(self, group: int, backlog: Backlog) -> None:
@@ -85,8 +85,8 @@ class Forwarder:
 
     async def _deliver(self, group: int, messages: bytes) -> bool:
         serial = self._serial = self._serial + 1
-        until = self._replica.loop.time() + FORWARD_SECONDS_MAX
-        while self._replica.loop.time() < until:
+        until = self._local_node.loop.time() + FORWARD_SECONDS_MAX
+        while self._local_node.loop.time() < until:
             try:
                 await self._links.call(group, "publish", self._sender, serial, messages)
             except RaftException:
@@ -98,13 +98,13 @@ class Forwarder:
     def put_back(self, words: Words, target: int) -> Future:
         """Return an element whose client has left, although its slot has moved since the pop."""
         self._writes += 1
-        return self._replica.spawn(self._write(words, target))
+        return self._local_node.spawn(self._write(words, target))
 
     async def _write(self, words: Words, target: int) -> None:
-        router = self._replica.router
+        router = self._local_node.router
         slot = router.slot_of_write(words)
         try:
-            while not self._replica.is_stopped:
+            while not self._local_node.is_stopped:
                 try:
                     group = router.topology.owners[slot]
                     await self._links.call(group, "write", packb(words), target)

@@ -11,7 +11,7 @@ from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down
 from pyraft_fast._server.groups.links import Links, Unlisted
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._server.groups.state import FIRST, GroupMember, Listing
 from pyraft_fast._server.groups.topology import REPLACED_ADVICE, Report
 from pyraft_fast._store.script_limits import base_steps
@@ -33,41 +33,41 @@ def member_id(token: str, nid: str) -> str:
     return node_id(f"{token}/{nid}")
 
 
-def listing_of(replica: Replica, token: str) -> Listing:
+def listing_of(local_node: LocalNode, token: str) -> Listing:
     """This node's group, as the directory should list it."""
-    addresses = {member["nid"]: member["addr"] for member in replica.members()}
-    if replica.settings.nid in addresses:  # the log learns of a new address only after the start
-        addresses[replica.settings.nid] = replica.settings.addr
+    addresses = {member["nid"]: member["addr"] for member in local_node.members()}
+    if local_node.settings.nid in addresses:  # the log learns of a new address only after the start
+        addresses[local_node.settings.nid] = local_node.settings.addr
     return Listing(token, [GroupMember(member_id(token, nid), at) for nid, at in addresses.items()])
 
 
 class Gossip:
     """Exchanges reports with the other groups. Loop thread only."""
 
-    def __init__(self, replica: Replica, links: Links) -> None:
-        self._replica, self._links = replica, links
-        self._topology = replica.router.topology
-        specs = replica.host.worker_map[0].table.specs()
+    def __init__(self, local_node: LocalNode, links: Links) -> None:
+        self._local_node, self._links = local_node, links
+        self._topology = local_node.router.topology
+        specs = local_node.host.worker_map[0].table.specs()
         self._commands = [spec.name for spec in specs if spec.machine]
 
     def report(self) -> Report:
         """Describe this node's group, and update the map with that."""
-        replica, state = self._replica, self._replica.router.joined
-        nid, token = replica.settings.nid, state.token
-        first = member_id(token, replica.leader or nid)
-        members = sorted(listing_of(replica, token).members, key=lambda one: one.id != first)
+        local_node, state = self._local_node, self._local_node.router.joined
+        nid, token = local_node.settings.nid, state.token
+        first = member_id(token, local_node.leader or nid)
+        members = sorted(listing_of(local_node, token).members, key=lambda one: one.id != first)
         down = [
             member_id(token, member["nid"])
-            for member in replica.members()
-            if member["nid"] != replica.leader
+            for member in local_node.members()
+            if member["nid"] != local_node.leader
             and (is_down({"nid": nid}, member) or not member.get("ready", True))
         ]
 
         claims, version = self._topology.claims, state.directory.version
-        report = Report(members, replica.is_current, down, claims, version, self._commands)
-        report.script_steps = base_steps(replica.router.store.databases)
-        report.voters = [member_id(token, voter) for voter in replica.voters()]
-        membership = replica.host.engine.status.members
+        report = Report(members, local_node.is_current, down, claims, version, self._commands)
+        report.script_steps = base_steps(local_node.router.store.databases)
+        report.voters = [member_id(token, voter) for voter in local_node.voters()]
+        membership = local_node.host.engine.status.members
         report.raft_cluster = membership.cluster
         report.replaced = replaced_clusters(membership.ancestors, membership.cluster)
         self._receive(state.number, report)
@@ -77,7 +77,7 @@ class Gossip:
         is_awaited = group in self._topology.awaited
         self._topology.receive(group, report)
         if is_awaited:
-            self._replica.loop.call_soon(self._replica.resume_clients)
+            self._local_node.loop.call_soon(self._local_node.resume_clients)
 
     async def poll(self, group: int) -> None:
         """Ask a group for a report, and update the map with it. Raises RaftException."""
@@ -90,28 +90,28 @@ class Gossip:
 
     async def follow(self, group: int) -> None:
         """Poll a group for as long as it is in the directory."""
-        replica, topology = self._replica, self._topology
-        received_at = replica.loop.time()
-        while group in topology.reports and not replica.is_stopped:
+        local_node, topology = self._local_node, self._topology
+        received_at = local_node.loop.time()
+        while group in topology.reports and not local_node.is_stopped:
             pause = POLL_SECONDS
             try:
                 await self.poll(group)
             except RaftException as error:
                 is_unlisted = isinstance(error, Unlisted)
-                if replica.loop.time() - received_at < DOWN_SECONDS:
+                if local_node.loop.time() - received_at < DOWN_SECONDS:
                     pause = HURRIED_SECONDS
                 elif group not in topology.lost and group in topology.reports:
                     topology.lost.add(group)
                     topology.reports[group].is_serving = False
                     if not is_unlisted:
-                        replica.host.log_warn(f"lost contact with {error}")
+                        local_node.host.log_warn(f"lost contact with {error}")
 
                 is_refused = group == FIRST and group in topology.lost and is_unlisted
                 if is_refused and not topology.is_removed:
                     topology.is_removed = True
-                    replica.host.log_warn(
+                    local_node.host.log_warn(
                         f"this group has been removed from the cluster. {STOPPING_ADVICE}"
                     )
             else:
-                received_at = replica.loop.time()
+                received_at = local_node.loop.time()
             await asyncio.sleep(pause)

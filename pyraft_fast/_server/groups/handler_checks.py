@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler, layout_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._server.groups.links import Links
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._store.agreement import HandlerVersion, key_of
 from pyraft_fast._store.rules import CHECKED_WRAPPERS, GROUPED_HANDLERS
 from pyraft_fast.errors import TryAgain
@@ -14,40 +14,42 @@ from pyraft_fast.errors import TryAgain
 UsableHandlers = dict[str, HandlerVersion | None]
 
 
-def own_handlers(replica: Replica) -> dict[str, CommandSpec]:
+def own_handlers(local_node: LocalNode) -> dict[str, CommandSpec]:
     """The reads and writes of this node's program."""
     return {
         key_of(worker_offset, spec.name): spec
-        for worker_offset, worker in list(replica.host.worker_map.items())
+        for worker_offset, worker in list(local_node.host.worker_map.items())
         for spec in worker.table.own_specs()
         if is_data_handler(spec)
     }
 
 
-def needs_newer_level(replica: Replica) -> bool:
+def needs_newer_level(local_node: LocalNode) -> bool:
     """Whether a handler cannot run at the group's level. Wrappers run at any level."""
-    if replica.router.store.level >= GROUPED_HANDLERS:
+    if local_node.router.store.level >= GROUPED_HANDLERS:
         return False
-    return any(not spec.is_wrapper for spec in own_handlers(replica).values())
+    return any(not spec.is_wrapper for spec in own_handlers(local_node).values())
 
 
-def usable_handlers(replica: Replica) -> UsableHandlers:
+def usable_handlers(local_node: LocalNode) -> UsableHandlers:
     """The handlers that this node's group can run now."""
     usable: UsableHandlers = {}
-    for name, spec in own_handlers(replica).items():
+    for name, spec in own_handlers(local_node).items():
         if layout_of(spec) and not spec.logged:
             usable[name] = None
-    for name, meaning in replica.router.store.agreement.commands.items():
+    for name, meaning in local_node.router.store.agreement.commands.items():
         if isinstance(meaning, HandlerVersion) and meaning.layout:
             usable[name] = meaning
     return usable
 
 
-async def check_target(replica: Replica, links: Links, target: int) -> None:
+async def check_target(local_node: LocalNode, links: Links, target: int) -> None:
     """Raise RaftException unless another group has all our handlers. It may be starting."""
-    await _check_wrappers(replica, links, target)
-    ours = usable_handlers(replica)
-    names = {name for name, spec in own_handlers(replica).items() if layout_of(spec)} | ours.keys()
+    await _check_wrappers(local_node, links, target)
+    ours = usable_handlers(local_node)
+    names = {
+        name for name, spec in own_handlers(local_node).items() if layout_of(spec)
+    } | ours.keys()
     if not names:
         return
     if await links.call(target, "level", kind=int) < GROUPED_HANDLERS:
@@ -64,13 +66,13 @@ async def check_target(replica: Replica, links: Links, target: int) -> None:
             )
 
 
-async def _check_wrappers(replica: Replica, links: Links, target: int) -> None:
+async def _check_wrappers(local_node: LocalNode, links: Links, target: int) -> None:
     """Below their level, a move would miss the further keys that wrappers write."""
-    wrappers = [name for name, spec in own_handlers(replica).items() if spec.is_wrapper]
+    wrappers = [name for name, spec in own_handlers(local_node).items() if spec.is_wrapper]
     if not wrappers:
         return
     target_level = await links.call(target, "level", kind=int)
-    if min(replica.router.store.level, target_level) < CHECKED_WRAPPERS:
+    if min(local_node.router.store.level, target_level) < CHECKED_WRAPPERS:
         raise TryAgain(
             f"handler {wrappers[0]!r} needs level {CHECKED_WRAPPERS} before slots can move: finish "
             "the upgrade of both groups with RAFT.UPGRADE"

@@ -13,7 +13,7 @@ from pyraft_fast._server.groups.agent import Agent
 from pyraft_fast._server.groups.backups import group_logs, refuse_old_groups, refuse_part
 from pyraft_fast._server.groups.commands import LINK, GroupCommands
 from pyraft_fast._server.groups.keys import no_keys
-from pyraft_fast._server.groups.local_node import Replica, ReplicaHost
+from pyraft_fast._server.groups.local_node import LocalNode, NodeParts
 from pyraft_fast._server.groups.router import ARRIVING, Router
 from pyraft_fast._server.groups.siblings import is_launched
 from pyraft_fast._server.groups.slot_checks import (
@@ -28,10 +28,29 @@ from pyraft_fast._server.groups.trust import ProofState
 from pyraft_fast._server.groups.views import TopologyView
 
 __all__ = [
-    "ARRIVING", "ENTRY", "FIRST", "FROZEN", "LINK", "NONE", "Agent", "GroupCommands",
-    "ProofState", "Replica", "ReplicaHost", "Router", "TopologyView", "confined_for_calls",
-    "confined_for_log", "group_logs", "is_launched", "launch_groups", "no_keys",
-    "refuse_old_groups", "refuse_part", "slot_checked", "slot_checked_entry",
+    "ARRIVING",
+    "ENTRY",
+    "FIRST",
+    "FROZEN",
+    "LINK",
+    "NONE",
+    "Agent",
+    "GroupCommands",
+    "LocalNode",
+    "NodeParts",
+    "ProofState",
+    "Router",
+    "TopologyView",
+    "confined_for_calls",
+    "confined_for_log",
+    "group_logs",
+    "is_launched",
+    "launch_groups",
+    "no_keys",
+    "refuse_old_groups",
+    "refuse_part",
+    "slot_checked",
+    "slot_checked_entry",
 ]  # fmt: skip
 
 

@@ -17,7 +17,7 @@ from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._server.groups.codec import decode, encode
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._server.groups.state import FIRST, Claim
 from pyraft_fast._server.groups.trust import Trust
 from pyraft_fast._store.words import raw
@@ -64,12 +64,12 @@ async def _ask(line: AsyncConnection, *words: object) -> bytes:
 class Links:
     """One node's connections to other groups. Each carries one call at a time."""
 
-    def __init__(self, replica: Replica, trust: Trust) -> None:
-        self._replica = replica
+    def __init__(self, local_node: LocalNode, trust: Trust) -> None:
+        self._local_node = local_node
         self._trust = trust
         self._idle: dict[tuple[str, float], list[AsyncConnection]] = {}
         self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
-        self._began, self._is_recovered = replica.loop.time(), False
+        self._began, self._is_recovered = local_node.loop.time(), False
 
     async def call(
         self,
@@ -84,7 +84,7 @@ class Links:
 
         Raises Uncertain if the call may have run, and another RaftException if it has not.
         """
-        state, payload = self._replica.router.state, encode(arguments)
+        state, payload = self._local_node.router.state, encode(arguments)
         failure: RaftException = ClusterDown(f"group {group} is not known")
         if state is None or (state.cluster and group not in state.directory.groups):
             raise failure
@@ -100,7 +100,7 @@ class Links:
             except (CommandError, OutOfMemory):
                 raise
             except RaftException as error:
-                self._failed.setdefault(group, {})[address] = self._replica.loop.time()
+                self._failed.setdefault(group, {})[address] = self._local_node.loop.time()
                 # If one member may have run the call, a refusal by the next must not hide that.
                 if not isinstance(failure, (Uncertain, Unlisted)):
                     failure = _failure_class(error)(f"group {group} at {address}: {error}")
@@ -110,28 +110,28 @@ class Links:
 
     async def announce(self, claims: list[Claim]) -> None:
         """Tell every node that is up who has these slots. The others learn it from their polls."""
-        replica, state, calls = self._replica, self._replica.router.joined, []
-        for group, report in replica.router.topology.reports.items():
+        local_node, state, calls = self._local_node, self._local_node.router.joined, []
+        for group, report in local_node.router.topology.reports.items():
             receiver = state.directory.groups[group].token
             words = "CALL", state.token, receiver, "claims", encode([claims])
             calls += [
-                replica.spawn(self._exchange(member.address, CALL_SECONDS, words, None))
+                local_node.spawn(self._exchange(member.address, CALL_SECONDS, words, None))
                 for member in report.members
                 if report.is_serving and member.id not in report.down
             ]
-        until = replica.loop.time() + ANNOUNCE_SECONDS
-        while replica.loop.time() < until and not all(call.done() for call in calls):
+        until = local_node.loop.time() + ANNOUNCE_SECONDS
+        while local_node.loop.time() < until and not all(call.done() for call in calls):
             await asyncio.sleep(0.001)
 
     def _addresses(self, group: int) -> list[str]:
         """The leader comes first, unless it has failed within the last few seconds."""
-        router, now = self._replica.router, self._replica.loop.time()
+        router, now = self._local_node.router, self._local_node.loop.time()
         known = []
         if group in router.topology.reports:
             listed = router.joined.directory.groups[group].members
             known = [member.address for member in router.topology.reports[group].members + listed]
-        if group == FIRST and self._replica.settings.group_seeds:
-            known += self._replica.settings.group_seeds.split(",")
+        if group == FIRST and self._local_node.settings.group_seeds:
+            known += self._local_node.settings.group_seeds.split(",")
         if sibling := self._recovered_sibling(group):
             known = [sibling, *known] if now > self._began + SIBLINGS_SECONDS else [sibling]
         before = self._failed.get(group, {})
@@ -145,14 +145,14 @@ class Links:
         The directory still lists the old members. If a majority of them runs, it answers to the
         same token, and clients would be sent to both clusters.
         """
-        state, siblings = self._replica.router.state, self._replica.router.siblings
+        state, siblings = self._local_node.router.state, self._local_node.router.siblings
         listed = state and state.directory.groups.get(state.number)
-        if listed and len(listed.members) > len(self._replica.members()) == 1:
+        if listed and len(listed.members) > len(self._local_node.members()) == 1:
             self._is_recovered = True
         return siblings.addresses.get(group) if siblings and self._is_recovered else None
 
     def _leader_of(self, group: int | None) -> str | None:
-        report = None if group is None else self._replica.router.topology.reports.get(group)
+        report = None if group is None else self._local_node.router.topology.reports.get(group)
         return None if report is None else report.members[0].address
 
     async def _exchange(
@@ -164,7 +164,7 @@ class Links:
         def watch() -> None:
             nonlocal timer
             if self._leader_of(watched) == address:
-                timer = self._replica.loop.call_later(WATCH_SECONDS, watch)
+                timer = self._local_node.loop.call_later(WATCH_SECONDS, watch)
             elif timer is not None:
                 line.close("its group has another leader")
 
@@ -182,13 +182,13 @@ class Links:
         finally:
             if timer is not None:
                 timer.cancel()
-            if len(idle) < IDLE_LINES_MAX and not self._replica.is_stopped:
+            if len(idle) < IDLE_LINES_MAX and not self._local_node.is_stopped:
                 idle.append(line)
             else:
                 line.close()
 
     async def _connect(self, address: str, seconds: float) -> AsyncConnection:
-        if self._replica.is_stopped:
+        if self._local_node.is_stopped:
             raise ClusterDown("this node is stopping")
         limit = min(seconds, CONNECT_SECONDS)
         line = await AsyncConnection.open(

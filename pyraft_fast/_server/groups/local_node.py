@@ -40,14 +40,14 @@ class ReplicaStatus(Protocol):
         """The membership as of the last applied entry."""
 
 
-class ReplicaEngine(AdminEngine, Protocol):
+class EngineParts(AdminEngine, Protocol):
     """The parts of a node's engine that this package uses."""
 
     @property
     def status(self) -> ReplicaStatus: ...
 
 
-class ReplicaHost(AdminHost, Protocol):
+class NodeParts(AdminHost, Protocol):
     """The parts of a `RaftNode` that this package uses."""
 
     @property
@@ -59,7 +59,7 @@ class ReplicaHost(AdminHost, Protocol):
         """The workers by offset; 0 is the main one."""
 
     @property
-    def engine(self) -> ReplicaEngine:
+    def engine(self) -> EngineParts:
         """Runs the node."""
 
     def log_info(self, msg: str) -> None: ...
@@ -67,11 +67,11 @@ class ReplicaHost(AdminHost, Protocol):
     def fail(self, text: str, status: int) -> None: ...
 
 
-class Replica(ABC):
+class LocalNode(ABC):
     """One node of a group. Loop thread only."""
 
     def __init__(
-        self, host: ReplicaHost, settings: Settings, loop: asyncio.AbstractEventLoop, router: Router
+        self, host: NodeParts, settings: Settings, loop: asyncio.AbstractEventLoop, router: Router
     ) -> None:
         self.host, self.settings, self.loop, self.router = host, settings, loop, router
         self.loads = 0  # how often a snapshot has begun to replace the data

@@ -19,7 +19,7 @@ from pyraft_fast._server.groups import chunks
 from pyraft_fast._server.groups.edits import EditRecorder
 from pyraft_fast._server.groups.handler_checks import check_target
 from pyraft_fast._server.groups.links import Links
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._server.groups.router import DirtyKeys
 from pyraft_fast._server.groups.slots import ALL, Slots
 from pyraft_fast._server.groups.state import FROZEN, Attempt, Claim
@@ -37,42 +37,42 @@ HEARTBEAT_SECONDS: Final = 1.0  # between chunks, however few keys are found
 RETRY_SECONDS = 1.0  # after a failed attempt
 
 
-def pages(replica: Replica, stores: list[Store], slots: Slots) -> Iterator[list[Any]]:
+def pages(local_node: LocalNode, stores: list[Store], slots: Slots) -> Iterator[list[Any]]:
     """List the keys in these slots, a few at a time. Keys that exist throughout are all found.
 
     A missed key would be lost, so this copies the list of keys instead of relying on SCAN's cursor.
     """
-    loads = replica.loads
+    loads = local_node.loads
     for store in stores:
-        _check_data(replica, loads)
-        with replica.host.data_lock:
+        _check_data(local_node, loads)
+        with local_node.host.data_lock:
             keys = list(dict.keys(store.data))
         while keys:
             yield keys_in(keys[-PAGE_KEYS:], slots.flags)
             del keys[-PAGE_KEYS:]
 
 
-def _check_data(replica: Replica, loads: int) -> None:
-    if replica.loads != loads or not replica.is_current:
+def _check_data(local_node: LocalNode, loads: int) -> None:
+    if local_node.loads != loads or not local_node.is_current:
         raise TryAgain("the source's leader has changed")
 
 
-async def sweep(replica: Replica) -> None:
+async def sweep(local_node: LocalNode) -> None:
     """Delete the keys of stale slots."""
-    state = replica.router.joined
-    version, stores = state.stale_version, list(replica.router.store.databases.selectable())
-    for names in pages(replica, stores, state.stale):
+    state = local_node.router.joined
+    version, stores = state.stale_version, list(local_node.router.store.databases.selectable())
+    for names in pages(local_node, stores, state.stale):
         while names:
-            await replica.log("drop", version, chunks.take_names(names), False)
+            await local_node.log("drop", version, chunks.take_names(names), False)
         await asyncio.sleep(0)
-    await replica.log("drop", version, [], True)
+    await local_node.log("drop", version, [], True)
 
 
-async def export(replica: Replica, links: Links) -> None:
+async def export(local_node: LocalNode, links: Links) -> None:
     """End an attempt that nobody drives, or else make one at the next queued move."""
-    state = replica.router.joined
+    state = local_node.router.joined
     if state.export is not None:
-        await _end(replica, links, state.export, TryAgain("the attempt was interrupted"))
+        await _end(local_node, links, state.export, TryAgain("the attempt was interrupted"))
         return
     if not state.queue:
         return
@@ -82,19 +82,19 @@ async def export(replica: Replica, links: Links) -> None:
         if not await links.call(move.target, "ready", state.attempts, move.slots, version):
             return
 
-    number = await replica.log("export")
-    attempt = replica.router.joined.export
+    number = await local_node.log("export")
+    attempt = local_node.router.joined.export
     if attempt is None or attempt.number != number:
         return
 
     try:
-        await Transfer(replica, links, attempt).run()
+        await Transfer(local_node, links, attempt).run()
     except RaftException as error:
-        await _end(replica, links, attempt, error)
+        await _end(local_node, links, attempt, error)
         await asyncio.sleep(RETRY_SECONDS)
 
 
-async def _end(replica: Replica, links: Links, attempt: Attempt, error: RaftException) -> None:
+async def _end(local_node: LocalNode, links: Links, attempt: Attempt, error: RaftException) -> None:
     message = ascii(str(error))[1:-1][:300]
     may_retry = isinstance(error, (*SURELY_NOT, Uncertain))
     move, number = attempt.move, attempt.number
@@ -102,39 +102,41 @@ async def _end(replica: Replica, links: Links, attempt: Attempt, error: RaftExce
     # Our `freeze` may still be on its way into the log. If it gets there first, `abort` does
     # nothing and `finish` ends the attempt. Otherwise it is the other way round.
     if move.phase != FROZEN:
-        await replica.log("abort", number, message, may_retry)
+        await local_node.log("abort", number, message, may_retry)
 
     is_taken = await links.call(move.target, "settle", number, message, kind=bool)
     if is_taken:
         await links.announce([Claim(attempt.epoch, move.target, move.slots)])
-    await replica.log("finish", number, is_taken, message, may_retry)
+    await local_node.log("finish", number, is_taken, message, may_retry)
     if not is_taken:
-        replica.host.log_warn(f"slots {move.slots} did not move to group {move.target}: {message}")
+        local_node.host.log_warn(
+            f"slots {move.slots} did not move to group {move.target}: {message}"
+        )
 
 
 class Transfer:
     """One attempt, from its first key to the end."""
 
-    def __init__(self, replica: Replica, links: Links, attempt: Attempt) -> None:
-        self._replica, self._links, self._attempt = replica, links, attempt
-        self._router = replica.router
-        self._loads = replica.loads
+    def __init__(self, local_node: LocalNode, links: Links, attempt: Attempt) -> None:
+        self._local_node, self._links, self._attempt = local_node, links, attempt
+        self._router = local_node.router
+        self._loads = local_node.loads
         self._touched = DirtyKeys()
         self._editor = EditRecorder()  # stays empty unless it takes the place of `_touched`
         self._is_losing = False  # clients write faster than we copy
         self._place = 0  # of the next chunk
-        self._sent_at = self._held_at = replica.loop.time()
+        self._sent_at = self._held_at = local_node.loop.time()
 
     async def run(self) -> None:
         """Move the slots. Raises RaftException, and then the attempt has yet to be ended."""
-        replica, attempt, move = self._replica, self._attempt, self._attempt.move
+        local_node, attempt, move = self._local_node, self._attempt, self._attempt.move
         level = await self._links.call(move.target, "level", kind=int)
         # An older group cannot read a stored Decimal, or deletes it when a handler next meets it.
         own_level = self._router.store.level
         lacks_types = any(level < since <= own_level for since in (TAGGED_SCALARS, JSON_VALUES))
         if level < LEVEL_MIN or lacks_types:
             raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
-        await check_target(replica, self._links, move.target)
+        await check_target(local_node, self._links, move.target)
 
         if level == own_level:  # or else an edit might mean something else there
             self._touched = self._editor
@@ -143,27 +145,27 @@ class Transfer:
         try:
             await self._links.call(move.target, "import", attempt)
             await self._copy_all()
-            await check_target(replica, self._links, move.target)  # copying may have taken hours
+            await check_target(local_node, self._links, move.target)  # copying may have taken hours
             await self._links.announce([])  # opens the connections before the pause
             await self._copy_changes()
 
             # Let the commands that this node has admitted finish, so that none is overtaken.
             self._hold()
-            await replica.catch_up()
-            await replica.log("freeze", attempt.number)
+            await local_node.catch_up()
+            await local_node.log("freeze", attempt.number)
             self._editor.freeze(list(self._router.store.databases.selectable()))
             while not await self._send(self._touched, is_final=True):
                 pass
 
             # Clients that we send away ask any node where to go.
             await self._links.announce([Claim(attempt.epoch, move.target, move.slots)])
-            await replica.log("finish", attempt.number, True, "", False)
+            await local_node.log("finish", attempt.number, True, "", False)
         finally:
             self._router.touched = None
-            replica.resume_clients()
+            local_node.resume_clients()
 
-        pause_ms = (replica.loop.time() - self._held_at) * 1000
-        replica.host.log_info(
+        pause_ms = (local_node.loop.time() - self._held_at) * 1000
+        local_node.host.log_info(
             f"slots {move.slots} have moved to group {move.target}, with a pause of "
             f"{pause_ms:.0f} ms"
         )
@@ -175,11 +177,11 @@ class Transfer:
             (list(databases.selectable()), self._attempt.move.slots, waiting.keys),
             ([databases.enter(SESSIONS)], ALL, waiting.sessions),
         ):
-            for page in pages(self._replica, stores, slots):
+            for page in pages(self._local_node, stores, slots):
                 names.update(dict.fromkeys(page))
                 while len(waiting) >= chunks.CHUNK_ITEMS:
                     await self._copy(waiting)
-                if self._replica.loop.time() - self._sent_at > HEARTBEAT_SECONDS:
+                if self._local_node.loop.time() - self._sent_at > HEARTBEAT_SECONDS:
                     await self._copy(waiting)
                 await asyncio.sleep(0)
         while waiting or self._editor.is_copying:
@@ -209,10 +211,10 @@ class Transfer:
     async def _copy(self, waiting: DirtyKeys) -> None:
         """Send a chunk before the freeze, and slow clients down if that is necessary."""
         is_slowing = self._is_losing or self._editor.queued_bytes > BACKLOG_BYTES_MAX
-        is_over = self._replica.loop.time() > self._held_at + HOLD_SECONDS
+        is_over = self._local_node.loop.time() > self._held_at + HOLD_SECONDS
         if self._touched.holds_clients and (is_over or not is_slowing):
             self._touched.holds_clients = False
-            self._replica.resume_clients()
+            self._local_node.resume_clients()
             await asyncio.sleep(RELEASE_SECONDS)
         if is_slowing:
             self._hold()
@@ -220,19 +222,19 @@ class Transfer:
 
     def _hold(self) -> None:
         if not self._touched.holds_clients:
-            self._touched.holds_clients, self._held_at = True, self._replica.loop.time()
+            self._touched.holds_clients, self._held_at = True, self._local_node.loop.time()
 
     async def _send(self, waiting: DirtyKeys, is_final: bool = False) -> bool:
         """Send a chunk, and return whether the target has taken the slots with it."""
-        replica, attempt = self._replica, self._attempt
-        _check_data(replica, self._loads)  # a snapshot skips entries, whose writes we would miss
+        local_node, attempt = self._local_node, self._attempt
+        _check_data(local_node, self._loads)  # a snapshot skips entries, whose writes we would miss
         if self._router.joined.export is not attempt:
             raise TryAgain("the source has ended the attempt")
 
-        with replica.host.data_lock:
+        with local_node.host.data_lock:
             chunk = chunks.take_chunk(self._router.store, waiting, self._touched)
         is_last = is_final and not (waiting or self._editor.has_edits)
         arguments = attempt.number, self._place, chunk, is_last
         await self._links.call(attempt.move.target, "put", *arguments)
-        self._place, self._sent_at = self._place + 1, replica.loop.time()
+        self._place, self._sent_at = self._place + 1, local_node.loop.time()
         return is_last

@@ -16,7 +16,7 @@ from pyraft_fast._server.groups.entries import PUBLISH
 from pyraft_fast._server.groups.gossip import Gossip
 from pyraft_fast._server.groups.handler_checks import usable_handlers
 from pyraft_fast._server.groups.links import Links
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._server.groups.moves import can_import
 from pyraft_fast._server.groups.shared import SharedState
 from pyraft_fast._server.groups.slots import ALL, Slots
@@ -31,9 +31,14 @@ MEMORY_SHARE_MAX: Final = 0.9  # arriving keys cannot be evicted, and would push
 class GroupRequest:
     """One call from the group whose token is `sender`."""
 
-    def __init__(self, replica: Replica, links: Links, gossip: Gossip, sender: str) -> None:
-        self._replica, self._links, self._gossip, self._sender = replica, links, gossip, sender
-        self._router = replica.router
+    def __init__(self, local_node: LocalNode, links: Links, gossip: Gossip, sender: str) -> None:
+        self._local_node, self._links, self._gossip, self._sender = (
+            local_node,
+            links,
+            gossip,
+            sender,
+        )
+        self._router = local_node.router
 
     async def answer(self, receiver: str, verb: str, arguments: bytes) -> bytes:
         """Run the call if it is meant for this group. Raises RaftException."""
@@ -50,7 +55,7 @@ class GroupRequest:
         return encode(await invoke(self, verb, arguments))
 
     def _check_current(self) -> None:
-        if not self._replica.is_current:
+        if not self._local_node.is_current:
             raise TryAgain("this node has no leader, or is catching up")
 
     async def do_report(self) -> Report:
@@ -60,27 +65,27 @@ class GroupRequest:
         self._router.topology.learn(claims)
 
     async def do_publish(self, sender: str, serial: int, messages: bytes) -> None:
-        await self._replica.log(PUBLISH, sender, serial, messages)
+        await self._local_node.log(PUBLISH, sender, serial, messages)
 
     async def do_write(self, words: bytes, target: int) -> None:
-        await self._replica.write(unpackb(words), target)
+        await self._local_node.write(unpackb(words), target)
 
     # For the other groups on this host
 
     async def do_readiness(self) -> str:
-        return self._replica.why_not_ready()
+        return self._local_node.why_not_ready()
 
     async def do_objection(self) -> str:
-        host = self._replica.host
+        host = self._local_node.host
         return str(objection(host.nid, await host.request_status()) or "")
 
     async def do_load_users(self) -> None:
-        AclAdmin(self._replica.host).read_file()
+        AclAdmin(self._local_node.host).read_file()
 
     async def do_remove(self, nid: str) -> None:
-        await self._replica.catch_up()
-        if self._replica.has_member(nid):
-            await self._replica.host.request_change("remove", nid)
+        await self._local_node.catch_up()
+        if self._local_node.has_member(nid):
+            await self._local_node.host.request_change("remove", nid)
 
     # As the target of a move
 
@@ -96,21 +101,21 @@ class GroupRequest:
         return self._router.store.level
 
     async def do_handlers(self) -> dict[str, list[object] | None]:
-        handlers = usable_handlers(self._replica).items()
+        handlers = usable_handlers(self._local_node).items()
         return {name: meaning.known_fields() if meaning else None for name, meaning in handlers}
 
     async def do_import(self, attempt: Attempt) -> None:
-        await self._replica.log("import", attempt)
+        await self._local_node.log("import", attempt)
 
     async def do_put(self, number: int, place: int, chunk: Chunk, is_last: bool) -> None:
-        limit = self._replica.settings.memory_bytes_max
-        is_tight = limit and self._replica.used_bytes() > MEMORY_SHARE_MAX * limit
+        limit = self._local_node.settings.memory_bytes_max
+        is_tight = limit and self._local_node.used_bytes() > MEMORY_SHARE_MAX * limit
         if (chunk.keys or chunk.edits) and (is_tight or self._router.gate.is_full):
             raise OutOfMemory("the target is too close to its maxmemory")
-        await self._replica.log("put", self._sender, number, place, chunk, is_last)
+        await self._local_node.log("put", self._sender, number, place, chunk, is_last)
 
     async def do_settle(self, number: int, message: str) -> object:
-        return await self._replica.log("settle", self._sender, number, message)
+        return await self._local_node.log("settle", self._sender, number, message)
 
     # Shared state
 
@@ -120,21 +125,21 @@ class GroupRequest:
         return encode(SharedState(directory, shared.content_of(store), base_steps(store.databases)))
 
     async def do_adopt(self, newer: bytes) -> None:
-        await self._replica.log("adopt", newer)
+        await self._local_node.log("adopt", newer)
 
     async def do_staying(self) -> Slots:
         """The slots that this group has and is not moving, as of now."""
-        await self._replica.catch_up()
+        await self._local_node.catch_up()
         return self._router.joined.staying
 
     # In group 0
 
     async def do_join(self, number: Number, listing: Listing, has_password: bool) -> bytes:
-        if has_password != (self._replica.settings.password is not None):
+        if has_password != (self._local_node.settings.password is not None):
             raise CommandError("give --requirepass to the nodes of all groups, or of none")
         if has_password and shared.is_open(self._router.store):
-            await self._replica.log("close")
-        await self._replica.log("register", number, listing, True)
+            await self._local_node.log("close")
+        await self._local_node.log("register", number, listing, True)
         return await self.do_shared()
 
     async def do_update(self, number: Number, update: ListingUpdate) -> None:
@@ -148,10 +153,10 @@ class GroupRequest:
             raise CommandError(
                 f"`recover` has replaced these nodes of group {number}; {REPLACED_ADVICE}"
             )
-        await self._replica.log("register", number, Listing(update.token, update.members), False)
+        await self._local_node.log("register", number, Listing(update.token, update.members), False)
 
     async def do_close(self) -> None:
-        await self._replica.log("close")
+        await self._local_node.log("close")
         await self._spread()
 
     async def do_change(self, words: bytes) -> object:
@@ -160,7 +165,9 @@ class GroupRequest:
             await self._ask_all("staying")
         except RaftException as error:
             raise TryAgain(f"nothing was changed, since every group is needed: {error}") from None
-        result = await self._replica.log("change", words, bool(self._replica.settings.password))
+        result = await self._local_node.log(
+            "change", words, bool(self._local_node.settings.password)
+        )
         await self._spread()
         return result
 
@@ -182,7 +189,7 @@ class GroupRequest:
                     f"{len(missing)} slots are moving or still belong to group {number}; run "
                     f"pyraft-fast rebalance --remove {number}"
                 )
-            await self._replica.log("unregister", listing.token, is_final)
+            await self._local_node.log("unregister", listing.token, is_final)
             await self._spread(without=number)
 
     async def _spread(self, without: int | None = None) -> None:
@@ -195,7 +202,7 @@ class GroupRequest:
         self, verb: str, *arguments: object, kind: object = Any, without: int | None = None
     ) -> list[Any]:
         calls = [
-            self._replica.spawn(self._links.call(group, verb, *arguments, kind=kind))
+            self._local_node.spawn(self._links.call(group, verb, *arguments, kind=kind))
             for group in self._router.joined.directory.groups
             if group != without
         ]

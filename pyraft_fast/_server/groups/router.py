@@ -397,7 +397,7 @@ class Router:
             return error
         if slot == CROSS_SLOT or self._script_slot not in (NO_SLOT, slot):
             if self.runs_handler:
-                return self._foreign_key(keys_of(name, words))
+                return self._stray_key_error(keys_of(name, words))
             return CommandError("Script attempted to access keys that do not hash to the same slot")
         if self.table[slot] > LEAVING:
             return CommandError("Script attempted to access a non local key in a cluster node")
@@ -407,7 +407,7 @@ class Router:
             self.gate.script_routes[name] = make_route(name, self._script_table)
         return None
 
-    def _foreign_key(self, keys: list[object]) -> RaftException:
+    def _stray_key_error(self, keys: list[object]) -> RaftException:
         """The error that names the first of these keys outside the running handler's slot."""
         try:
             for key in keys:

@@ -13,7 +13,7 @@ from typing import Any, Final
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._server.groups.gossip import POLL_SECONDS, member_id
 from pyraft_fast._server.groups.links import Links
-from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._server.groups.topology import Report
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
@@ -38,9 +38,13 @@ def shifted(address: str, step: int) -> str:
 class Siblings:
     """The other groups' nodes on this host. Loop thread only, except for `why_not_ready`."""
 
-    def __init__(self, replica: Replica, links: Links, number: int) -> None:
-        self._replica, self._links, self._topology = replica, links, replica.router.topology
-        settings = replica.settings
+    def __init__(self, local_node: LocalNode, links: Links, number: int) -> None:
+        self._local_node, self._links, self._topology = (
+            local_node,
+            links,
+            local_node.router.topology,
+        )
+        settings = local_node.settings
         self.addresses = {
             other: shifted(settings.addr, (other - number) * PORT_STEP)
             for other in range(settings.group_count)
@@ -71,7 +75,7 @@ class Siblings:
         for group in self._with_slots():
             if obstacle := self._obstacles[group]:
                 return f"this host's node of group {group} is not ready: {obstacle}"
-        host, port = parse_address(self._replica.settings.addr)
+        host, port = parse_address(self._local_node.settings.addr)
         for group in {claim.owner for claim in self._topology.claims} - {*self.addresses}:
             report = self._topology.reports.get(group) or Report([])
             here = str(Address(host, port + (group - self._number) * PORT_STEP))
@@ -94,10 +98,10 @@ class Siblings:
                 raise TryAgain(f"group {group} runs on this host too, and {objection}")
 
         async def check_all() -> None:
-            for call in [self._replica.spawn(check(group)) for group in self._with_slots()]:
+            for call in [self._local_node.spawn(check(group)) for group in self._with_slots()]:
                 await call
 
-        return self._replica.spawn(check_all())
+        return self._local_node.spawn(check_all())
 
     def load_users(self) -> Future:
         """Have every sibling read the ACL file. Even one without slots lets clients log in."""
@@ -110,7 +114,7 @@ class Siblings:
             return ""
 
         async def load_all() -> Status:
-            calls = [self._replica.spawn(load(group)) for group in self.addresses]
+            calls = [self._local_node.spawn(load(group)) for group in self.addresses]
             if missed := ", ".join(filter(None, [await call for call in calls])):
                 raise Uncertain(
                     f"this node has read the file, but the old users may still be valid at "
@@ -118,11 +122,11 @@ class Siblings:
                 )
             return Status("OK")
 
-        return self._replica.spawn(load_all())
+        return self._local_node.spawn(load_all())
 
     def groups_with(self, nid: str) -> list[int]:
         """The other groups on this host that have a member with this id."""
-        state = self._replica.router.state
+        state = self._local_node.router.state
         groups = {} if state is None else state.directory.groups
         return [
             number
@@ -133,18 +137,18 @@ class Siblings:
 
     def remove(self, nid: str) -> Future:
         """Remove a member from all groups that run here. After an error it can be repeated."""
-        replica = self._replica
+        local_node = self._local_node
 
         async def remove() -> bool:
-            groups, is_ours = self.groups_with(nid), replica.has_member(nid)
+            groups, is_ours = self.groups_with(nid), local_node.has_member(nid)
             if not (groups or is_ours):
                 raise CommandError(f"no group on this host has a node {nid!r:.100}")
-            for done, group in enumerate([*groups, *[replica.router.joined.number] * is_ours]):
+            for done, group in enumerate([*groups, *[local_node.router.joined.number] * is_ours]):
                 try:
                     if group in groups:
                         await self._links.call(group, "remove", nid)
                     else:
-                        await replica.host.request_change("remove", nid)
+                        await local_node.host.request_change("remove", nid)
                 except RaftException as error:
                     text = f"group {group} may still have node {nid}: {error}"
                     if not done:
@@ -154,4 +158,4 @@ class Siblings:
                     ) from None
             return True
 
-        return replica.answer(remove)
+        return local_node.answer(remove)

@@ -29,7 +29,7 @@ class TopologyView:
 
     def __init__(self, agent: Agent) -> None:
         agent.gossip.report()
-        router = agent.replica.router
+        router = agent.local_node.router
         self._agent, self._state, self._topology = agent, router.joined, router.topology
         self._groups = [
             (number, report, router.topology.slots_of(number))
@@ -38,14 +38,14 @@ class TopologyView:
 
     def myid(self) -> str:
         """CLUSTER MYID."""
-        return member_id(self._state.token, self._agent.replica.settings.nid)
+        return member_id(self._state.token, self._agent.local_node.settings.nid)
 
     def slots(self) -> list[object]:
         """CLUSTER SLOTS."""
         found: list[Any] = []
         for _, report, slots in self._groups:
             master, *replicas = report.members
-            shown = [master, *(replica for replica in replicas if _is_up(report, replica))]
+            shown = [master, *(local_node for local_node in replicas if _is_up(report, local_node))]
             nodes = [[*split_addr(member.address), member.id, Map({})] for member in shown]
             found += [[first, last, *nodes] for first, last in slots.ranges]
         return sorted(found)
@@ -106,7 +106,7 @@ class TopologyView:
         served = sum(len(slots) for _, report, slots in groups if report.is_serving)
         fields = {
             "enabled": 1,
-            "state": "ok" if self._agent.replica.is_current else "fail",
+            "state": "ok" if self._agent.local_node.is_current else "fail",
             "slots_assigned": SLOTS,
             "slots_ok": served,
             "slots_pfail": 0,

@@ -1,4 +1,4 @@
-"""The shard's link to consensus, which outlasts the restarts of that process."""
+"""The replica's link to consensus, which outlasts the restarts of that process."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyraft_fast._ipc.readiness import KEEP_LEAD
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.link.requests import Requests
 from pyraft_fast._server.link.restarts import Restarts
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._store.computed import system_command
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain
 from pyraft_fast.future import Future
@@ -28,7 +28,7 @@ class Link:
         self,
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
-        state: ShardState,
+        state: ReplicaState,
         arm: Callable[[], None],
     ) -> None:
         self._loop = loop

@@ -5,7 +5,7 @@ time slices. A slice ends only between two calls, and a slow batch goes on after
 results are proposed together, when the last call has run. Stopping a single call that takes too
 long is the job of `_server.time_limits`.
 
-While `is_busy`, the shard calls `run` whenever it has applied entries. It calls `wake` when the
+While `is_busy`, the replica calls `run` whenever it has applied entries. It calls `wake` when the
 node may have become able to run calls.
 """
 
@@ -43,7 +43,7 @@ from pyraft_fast._server.machine_writes.handoff import NEWER_NODE, SENDER, THIS_
 from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
 from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.propose import Proposer
@@ -66,7 +66,7 @@ class MachineWriteDriver:
 
     `may_execute` is false while this node's data or clock cannot be relied on, as on a new leader
     that has yet to apply the earlier terms. `log_time_ms` reads the clock that stamps log entries.
-    `apply_soon` schedules a turn of the shard, which applies entries and then calls `run`.
+    `apply_soon` schedules a turn of the replica, which applies entries and then calls `run`.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class MachineWriteDriver:
         host: Host,
         loop: asyncio.AbstractEventLoop,
         system: System,
-        state: ShardState,
+        state: ReplicaState,
         pipeline: MachineWritePipeline,
         proposer: Proposer,
         applier: Applier,

@@ -48,7 +48,7 @@ cdef class PendingEntry(CallTally):
     @cython.locals(calls=dict)
     cpdef dict find_calls(self, list commands, dict checksums)
     cdef bint has_room_for_header(self) except -1
-    cdef choose_form(self, bint is_change_set)
+    cdef choose_entry_kind(self, bint is_change_set)
     cpdef begin(self, dict calls, base, term, now)
     cpdef join(self, PendingEntry other, dict calls)
     @cython.locals(uses_number=bint)

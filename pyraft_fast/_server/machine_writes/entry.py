@@ -244,7 +244,7 @@ class PendingEntry(CallTally):
         """Whether the batch is small enough to travel to another node inside a `ResultHeader`."""
         return self.payload_bytes <= PART_BYTES
 
-    def choose_form(self, is_change_set: bool) -> None:
+    def choose_entry_kind(self, is_change_set: bool) -> None:
         self.is_change_set = is_change_set
 
     def choose_newer_node(self, nid: str) -> None:

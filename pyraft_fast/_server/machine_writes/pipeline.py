@@ -124,7 +124,7 @@ class MachineWritePipeline:
             return False
         # The batches of a change set count together or not at all, so each must be in its turn.
         is_plain = has_only_calls and not queued.is_barrier
-        queued.choose_form(is_plain and self._follows_in_order(queued))
+        queued.choose_entry_kind(is_plain and self._follows_in_order(queued))
         return True
 
     def may_join(self, queued: PendingEntry, is_rollout: bool) -> bool:

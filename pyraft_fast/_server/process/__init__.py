@@ -8,7 +8,7 @@ it that it ends cleanly. Raft itself runs in a child process, called *consensus*
 
     the program's threads  │  the serving thread                           │  child process
     RaftNode ─► Engine ────┼─► NodeService ─┬─ front: the clients          │
-                           │                └─ shard: applies the log ◄────┼─► consensus
+                           │                └─ replica: applies the log ◄──┼─► consensus
 
 The code calls the `RaftNode` its `host`. A node is *serving* while it has a leader to work with,
 and *current* once it has caught up with the log.

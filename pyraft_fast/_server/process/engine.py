@@ -33,7 +33,7 @@ from pyraft_fast._server.process.engine_requests import OperatorRequests
 from pyraft_fast._server.process.engine_status import EngineStatus, ProgramMachines
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import finish_adjusting, restored
-from pyraft_fast._server.process.service import NodeService, WorkerPort
+from pyraft_fast._server.process.service import NodeService, ProcessPort
 from pyraft_fast._server.process.serving_thread import ServingThread
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import RaftException, StartError
@@ -76,7 +76,7 @@ class Engine:
         self._listeners: list[socket.socket] = []
         self._lock_fd = -1
         self._borrowed_lock: Callable[[], int] | None = None
-        self.worker_port: WorkerPort | None = None
+        self.process_port: ProcessPort | None = None
 
     # Before a start
 
@@ -96,15 +96,15 @@ class Engine:
         """Get the folder's lock from `duplicate`, whose owner holds it. None undoes that."""
         self._borrowed_lock = duplicate
 
-    def accept_workers(self, port: WorkerPort) -> None:
+    def accept_workers(self, port: ProcessPort) -> None:
         """Also serve a web server's other workers, at each start until `close_worker_port`."""
-        self.worker_port = port
+        self.process_port = port
 
     def close_worker_port(self) -> None:
         """Close the socket that `accept_workers` was given, if any."""
-        if self.worker_port is not None:
-            self.worker_port.listener.close()
-            self.worker_port = None
+        if self.process_port is not None:
+            self.process_port.listener.close()
+            self.process_port = None
 
     # Starting and stopping
 
@@ -182,12 +182,12 @@ class Engine:
         self._callbacks.start()
 
         # A failed start closes our listeners. The original of this one must last for another try.
-        worker_port = self.worker_port
-        if worker_port is not None:
-            worker_port = worker_port._replace(listener=worker_port.listener.dup())
-            self._listeners.append(worker_port.listener)
+        process_port = self.process_port
+        if process_port is not None:
+            process_port = process_port._replace(listener=process_port.listener.dup())
+            self._listeners.append(process_port.listener)
 
-        loop.call_soon(service.start, client_listener, others, worker_port)
+        loop.call_soon(service.start, client_listener, others, process_port)
         self._is_started = True
         self.thread.start(service, on_end=self.calls.refuse_queued)
 
@@ -212,7 +212,7 @@ class Engine:
         machine's timer that calls `shutdown` would run on each new leader, and stop them all.
         """
         if self.thread.service is not None and self.thread.in_loop():
-            self.thread.service.shard.machines.supervisor.shutdown_asked()
+            self.thread.service.replica.machines.supervisor.shutdown_asked()
 
     def stop_with_all(self) -> None:
         """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""

@@ -182,11 +182,11 @@ class EngineCalls:
                 return future
 
         if service is not None and level is not None:
-            call.read_mode = service.shard.paths.read_queue.level(level)
+            call.read_mode = service.replica.paths.read_queue.mode_for(level)
         is_delegated = (
             service is not None
             and self._thread.loop is not None
-            and service.shard.paths.proposer.is_delegated
+            and service.replica.paths.proposer.is_delegated
         )
         # `send_direct` knows only the commands of target 0. And the queue must be empty, or this
         # write would overtake calls that the serving thread has yet to see.
@@ -223,7 +223,7 @@ class EngineCalls:
         """
         # For an unknown name this is None, and the gate supplies the error.
         command: Any = (
-            service.shard.agreement.dispatch_table.find_at(call.target, call.words[0])
+            service.replica.agreement.dispatch_table.find_at(call.target, call.words[0])
             if call.words
             else None
         )
@@ -271,17 +271,17 @@ class EngineCalls:
         # These calls are collected already, and another turn would cost a system call and perhaps a
         # wait for the GIL. So we send them ourselves with `end_turn`, unless `take_turn` returns
         # False because that is scheduled anyway.
-        shard = service.shard
-        sends, asks = shard.paths.proposer.take_turn(), shard.paths.read_queue.take_turn()
+        replica = service.replica
+        sends, asks = replica.paths.proposer.take_turn(), replica.paths.read_queue.take_turn()
         try:
             for _ in range(min(len(calls), CALLS_PER_TURN)):
                 service.call(calls.popleft())
-            shard.flush_replies()
+            replica.flush_replies()
         finally:
             if sends:
-                shard.paths.proposer.end_turn()
+                replica.paths.proposer.end_turn()
             if asks:
-                shard.paths.read_queue.end_turn()
+                replica.paths.read_queue.end_turn()
 
         if calls and self._thread.loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
@@ -340,7 +340,7 @@ class EngineCalls:
             age = service.system.monotonic() - service.born
             if (
                 age < SETTLE_SECONDS_MAX
-                and service.shard.agreement.versions.negotiator.is_settling()
+                and service.replica.agreement.versions.negotiator.is_settling()
             ):
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             elif indexing and self._indexed is not service:  # only a starting node waits for that
@@ -376,13 +376,13 @@ class EngineCalls:
                 lambda node, words: function(),
                 1,
                 UNLIMITED,
-                service.shard.agreement.dispatch_table.failures,
+                service.replica.agreement.dispatch_table.failures,
             )
             command.read = True
             waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)  # called if the caller gives up
-            service.shard.flush_replies()
+            service.replica.flush_replies()
 
         self.in_loop_soon(pending, begin)
         return pending

@@ -51,7 +51,7 @@ class OperatorRequests:
         future = Future(("snapshot",))
 
         def save(service: NodeService) -> None:
-            if needs_last_snapshot(service.shard):
+            if needs_last_snapshot(service.replica):
                 service.saving.want(future, None)
             else:
                 future.set(None)
@@ -70,7 +70,7 @@ class OperatorRequests:
         """Read the digests of what handlers and scripts did in the entries `first` to `last`."""
         future = Future(("outcomes",))
         return self._calls.in_loop_soon(
-            future, lambda service: future.set(service.shard.checks.outcomes.export(first, last))
+            future, lambda service: future.set(service.replica.checks.outcomes.export(first, last))
         )
 
     def survey_answers(self) -> Future:

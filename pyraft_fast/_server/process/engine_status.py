@@ -70,7 +70,7 @@ class EngineStatus:
         if (info := self._reported()) is not None:
             return str(info.get("role", NO_ROLE.role))
         service = self._thread.service
-        return service.shard.role.role if service is not None else NO_ROLE.role
+        return service.replica.role.role if service is not None else NO_ROLE.role
 
     @property
     def leader(self) -> str:
@@ -78,7 +78,7 @@ class EngineStatus:
         if (info := self._reported()) is not None:
             return str(info.get("leader_nid", ""))
         service = self._thread.service
-        return service.shard.role.leader_nid if service is not None else ""
+        return service.replica.role.leader_nid if service is not None else ""
 
     @property
     def term(self) -> int:
@@ -86,7 +86,7 @@ class EngineStatus:
         if (info := self._reported()) is not None:
             return int(info.get("term", 0))
         service = self._thread.service
-        return service.shard.role.term if service is not None else 0
+        return service.replica.role.term if service is not None else 0
 
     @property
     def applied_index(self) -> int:
@@ -94,7 +94,7 @@ class EngineStatus:
         if (info := self._reported()) is not None:
             return int(info.get("index", 0))
         service = self._thread.service
-        return service.shard.log.applier.index if service is not None else 0
+        return service.replica.log.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
@@ -108,7 +108,7 @@ class EngineStatus:
     def members(self) -> Members:
         """The membership as of the last entry applied in this process, even if `remote` is set."""
         service = self._thread.service
-        return service.shard.log.applier.members if service is not None else NOBODY
+        return service.replica.log.applier.members if service is not None else NOBODY
 
     def cluster(self) -> int:
         """The id of the cluster whose changes `node.changes` reports, or 0 if not known yet."""
@@ -119,7 +119,7 @@ class EngineStatus:
     def started_ms(self) -> int:
         """The time of this start, in epoch milliseconds."""
         service = self._thread.service
-        return service.shard.started_ms if service is not None else 0
+        return service.replica.started_ms if service is not None else 0
 
     @property
     def hung(self) -> str:
@@ -127,7 +127,7 @@ class EngineStatus:
         return (
             ""
             if self._thread.service is None
-            else self._thread.service.shard.machines.watchdog.write_watch.hung
+            else self._thread.service.replica.machines.watchdog.write_watch.hung
         )
 
     def info(self) -> dict[str, Any]:
@@ -208,5 +208,5 @@ class EngineStatus:
         """Zero the counters."""
         if self._thread.service is not None:
             self._thread.service.front.stats.reset()
-            self._thread.service.shard.reset_stats()
+            self._thread.service.replica.reset_stats()
             self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0

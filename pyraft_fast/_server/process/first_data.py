@@ -17,7 +17,7 @@ from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._config.settings import INITIAL_VALUES, Settings
-from pyraft_fast._server.process.restore import has_log, legacy_items, restored, write_first
+from pyraft_fast._server.process.restore import has_log, pyraft_items, restored, write_first
 from pyraft_fast._storage import names, pyraft_files
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.store import Store
@@ -64,7 +64,7 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
             kept = os.path.join(settings.folder, pyraft_files.KEPT)
             node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
 
-        if settings.load and pyraft_files.is_legacy(loaded):
+        if settings.load and pyraft_files.is_pyraft_file(loaded):
             # `node.load` has converted only pyraft's snapshot. We replace that result with one that
             # includes the logged writes, which need the program's handlers.
             _replay(cast(ReplayingNode, node), loaded)
@@ -95,7 +95,7 @@ def _replay(node: ReplayingNode, path: str) -> None:
     # `clear` has reset the level. The handlers are to run with this release's behaviour.
     node.store.agree(Agreement(level=LEVEL))
     found = pyraft_files.read(path)
-    for item in legacy_items(path, found):
+    for item in pyraft_items(path, found):
         node.store.load_item(*item)
 
     # `seconds` is the write's Unix time, and `offset` selects its handler table.

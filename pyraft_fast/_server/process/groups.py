@@ -1,11 +1,11 @@
 """Connects a node to the code for several groups (`_server.groups`).
 
 A *group* is one of several Raft clusters that share the keys by hash slot, as in Redis Cluster.
-`groups` knows a node only as a `Replica`, which is implemented here. Its `router` has the group's
+`groups` knows a node only as a `LocalNode`, which is implemented here. Its `router` has the group's
 replicated state, such as the slots that it owns, and its `Agent` talks to the other groups.
 
 A plain cluster has no agent. But a log entry can turn it into group 0 at any time, or back, and
-slots can move. `GroupReplica` follows those changes, and deals with the clients that they affect.
+slots can move. `GroupNode` follows those changes, and deals with the clients that they affect.
 
 Group 0 (FIRST) keeps the list of groups and the users. Every other group *joins* the cluster and
 gets them from there. A *move* copies slots to another group. In its phase FROZEN, the source still
@@ -41,8 +41,8 @@ from pyraft_fast._server.groups.interface import (
     NONE,
     Agent,
     GroupCommands,
-    Replica,
-    ReplicaHost,
+    LocalNode,
+    NodeParts,
     TopologyView,
     group_logs,
 )
@@ -50,7 +50,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.machine_writes.timers import TimerDriver
 from pyraft_fast._server.process.restored_machines import TASK_LOCK
 from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ConfigError, RaftException, TryAgain
@@ -63,7 +63,7 @@ class GroupHost(Protocol):
     host: Host
     settings: Settings
     loop: asyncio.AbstractEventLoop
-    shard: Shard
+    replica: Replica
     front: Front
     readiness: Readiness
     timers: TimerDriver
@@ -73,18 +73,18 @@ class GroupHost(Protocol):
     def propose(self, words: Words) -> Future: ...
 
 
-class GroupReplica(Replica):
+class GroupNode(LocalNode):
     """This node's group, as the code for several groups sees it. Loop thread only."""
 
     def __init__(self, service: GroupHost) -> None:
-        shard = self._shard = service.shard
-        host = cast(ReplicaHost, service.host)
+        replica = self._replica = service.replica
+        host = cast(NodeParts, service.host)
         super().__init__(
-            host, service.settings, service.loop, shard.agreement.dispatch_table.router
+            host, service.settings, service.loop, replica.agreement.dispatch_table.router
         )
         self.agent: Agent | None = None
-        self._service, self._gate, self._link = service, shard.paths.reader.gate, shard.link
-        self._availability, self._state = shard.cluster.availability, shard.state
+        self._service, self._gate, self._link = service, replica.paths.reader.gate, replica.link
+        self._availability, self._state = replica.cluster.availability, replica.state
         # Whether `_changed` has seen this group join, and has seen it be a group at all. They make
         # sure that we check the early clients once, and announce the change once.
         self._has_joined = self._is_grouped = False
@@ -127,12 +127,12 @@ class GroupReplica(Replica):
 
     def _retire_machines(self) -> None:
         """Become what `--group` would have made this node, since only group 0 runs machines."""
-        self._shard.agreement.versions.announcer.retire_machines()
+        self._replica.agreement.versions.announcer.retire_machines()
         self._service.timers.retire()
         # The program may have called a machine already. Such calls wait until the node has caught
         # up, so none has run yet.
         error = TryAgain("this node has just learned its group; the command was not executed")
-        self._shard.refuse_unsent(error)
+        self._replica.refuse_unsent(error)
         self._service.waits.end_all(error)  # or blocking calls would be tried again
 
     def stranded_machines(self) -> list[str]:
@@ -242,27 +242,27 @@ class GroupReplica(Replica):
         if self.agent is not None:
             self.agent.links.close()
 
-    # Replica
+    # LocalNode
 
     @property
     def is_current(self) -> bool:
-        shard = self._shard
+        replica = self._replica
         return (
             self._availability.is_current
-            and shard.role.serving
+            and replica.role.serving
             and self._gate.unavailable() is None
         )
 
     @property
     def leader(self) -> str:
-        return self._shard.role.leader_nid
+        return self._replica.role.leader_nid
 
     def used_bytes(self) -> int:
-        return int(self._shard.memory.limit.info()["used_memory"])
+        return int(self._replica.memory.limit.info()["used_memory"])
 
     def members(self) -> list[dict[str, Any]]:
         peers = {peer.get("nid"): peer for peer in self._service.status.get("peers", [])}
-        members = self._shard.log.applier.members.members
+        members = self._replica.log.applier.members.members
         return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
 
     def why_not_ready(self) -> str:
@@ -273,7 +273,7 @@ class GroupReplica(Replica):
 
     def write(self, words: Words, target: int) -> Future:
         """Propose a write on behalf of a command that the gate has admitted before."""
-        command = self._shard.agreement.dispatch_table.find_at(target, words[0])
+        command = self._replica.agreement.dispatch_table.find_at(target, words[0])
         if command is None or not command.write:
             raise unknown_command(words)
         call = Call(words, target, Future(words))
@@ -281,7 +281,7 @@ class GroupReplica(Replica):
         return call.future
 
     def catch_up(self) -> Future:
-        return self._shard.paths.reader.catch_up()
+        return self._replica.paths.reader.catch_up()
 
     def transfer(self, nid: str) -> Future:
         done = Future(("transfer",))
@@ -289,7 +289,7 @@ class GroupReplica(Replica):
         return done
 
     def want_level(self, level: int) -> None:
-        self._shard.agreement.versions.negotiator.want(level)
+        self._replica.agreement.versions.negotiator.want(level)
 
     def resume_clients(self) -> None:
         self._service.front.resume()

@@ -28,10 +28,10 @@ PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "que
 
 def known_members(service: NodeService) -> list[MemberInfo]:
     """List the members. A removed node leaves itself out, although its own log still lists it."""
-    shard = service.shard
-    is_out = shard.role.role == REMOVED
+    replica = service.replica
+    is_out = replica.role.role == REMOVED
     nid = service.settings.nid
-    return [m for m in shard.log.applier.members.members if not (is_out and m.nid == nid)]
+    return [m for m in replica.log.applier.members.members if not (is_out and m.nid == nid)]
 
 
 def members_of(service: NodeService) -> list[dict[str, object]]:
@@ -59,7 +59,7 @@ def _role(service: NodeService) -> RoleStatus:
 
     Its last report may say that we lead, although the others have long since elected another node.
     """
-    role = service.shard.role
+    role = service.replica.role
     if service.readiness.is_consensus_stuck:
         return RoleStatus(role.role.replace("leader", "follower"), role.term, "", "", False)
     return role
@@ -80,9 +80,9 @@ def _displayed_role(role: str, nid: str, members: list[MemberInfo]) -> str:
 
 def _statistics(service: NodeService) -> dict[str, object]:
     """Return statistics of clients, commands, memory and timers. `command_stats` is not a copy."""
-    shard, stats = service.shard, service.front.stats
+    replica, stats = service.replica, service.front.stats
     return {
-        **shard.memory.limit.info(),
+        **replica.memory.limit.info(),
         "waiting_clients": service.waits.count_parked(),
         "connections_total": stats.connections,
         "connections_rejected": stats.rejected,
@@ -93,10 +93,10 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "connected_clients": len(service.front.clients),
         "clients_max": service.front.clients_max,
         "evicted_clients": stats.evicted,
-        "command_stats": shard.agreement.dispatch_table.command_stats,
-        "stage_times": {**shard.machines.driver.times},  # of the steps of machines' writes
+        "command_stats": replica.agreement.dispatch_table.command_stats,
+        "stage_times": {**replica.machines.driver.times},  # of the steps of machines' writes
         # Commands that reached no handler.
-        "other_stats": (shard.agreement.dispatch_table.unknown, shard.paths.proposer.refused),
+        "other_stats": (replica.agreement.dispatch_table.unknown, replica.paths.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
@@ -105,7 +105,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
 
 def _writes_refused(service: NodeService) -> str:
     """Return why this node refuses writes although it may serve reads, or "" if it does not."""
-    gate, fill = service.front.gate, service.shard.memory.limit.fill
+    gate, fill = service.front.gate, service.replica.memory.limit.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
 
@@ -150,7 +150,7 @@ def gather_cluster(service: NodeService | None) -> dict[str, Any]:
         "process_id": os.getpid(),
         "state": LETTERS.get(role.role, "c"),
         "term": role.term,
-        "index": service.shard.log.applier.index,
+        "index": service.replica.log.applier.index,
         "snapshot_index": service.saving.index,
         "leader_nid": role.leader_nid,
         "leader_addr": role.leader_addr,
@@ -177,33 +177,33 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     if service is None:
         return found
 
-    shard, consensus = service.shard, service.link.process
+    replica, consensus = service.replica, service.link.process
     role, status = _role(service), service.status
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
         # Redis' run id has 40 hex digits. Ours changes with the process id or the incarnation, so
         # it survives a restart with the same files and pid, as in a container.
-        run_id=f"{shard.log.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        run_id=f"{replica.log.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         # Consensus reports the id at its start, in the log and in its status. Each source is 0
         # until we have had the id from it.
         cluster=service.link.cluster
-        or shard.log.applier.members.cluster
+        or replica.log.applier.members.cluster
         or status.get("cluster", 0),
-        incarnation=shard.log.applier.incarnation,
+        incarnation=replica.log.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
-        handlers_failed=sum(shard.agreement.dispatch_table.failures.values()),
+        handlers_failed=sum(replica.agreement.dispatch_table.failures.values()),
         # Commands that have hung or crashed a node, and whose calls are now tried in a fork first.
-        commands_isolated=shard.machines.supervisor.suspects.guilty_commands(),
-        leader_busy_with=shard.machines.supervisor.suspects.slow_call_on(role.leader_nid),
-        callbacks_failed=shard.cluster.events.callbacks.failures,
+        commands_isolated=replica.machines.supervisor.suspects.guilty_commands(),
+        leader_busy_with=replica.machines.supervisor.suspects.slow_call_on(role.leader_nid),
+        callbacks_failed=replica.cluster.events.callbacks.failures,
         # The replay after a start or a snapshot counts as loading, but a later lag does not.
         loading=service.front.gate.loading
         or (service.readiness.is_replaying and not service.availability.is_current),
         **_snapshots(service),
-        log_commands=shard.log.applier.commands,
+        log_commands=replica.log.applier.commands,
         role=_displayed_role(role.role, settings.nid, members),
         # We may have applied entries that were committed after the last status.
-        commit_index=max(shard.log.applier.index, int(status.get("commit", 0) or 0)),
+        commit_index=max(replica.log.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         serving=role.serving,
         leaderless_seconds=_leaderless_seconds(service),
@@ -219,11 +219,11 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         ids_claimed="; ".join(status.get("ids_claimed", [])),  # ids that two nodes use
         consensus_pid=consensus.pid if consensus is not None else 0,
         consensus_restarts=service.link.restarts.total,
-        **{f"reads_{level}": count for level, count in shard.paths.read_queue.reads.items()},
-        pending_batches=shard.paths.proposer.pending_batches,
-        **shard.checks.monitor.info(),
-        **shard.agreement.versions.info(),
-        clock_off_ms=shard.cluster.clocks.off_ms,
+        **{f"reads_{level}": count for level, count in replica.paths.read_queue.reads.items()},
+        pending_batches=replica.paths.proposer.pending_batches,
+        **replica.checks.monitor.info(),
+        **replica.agreement.versions.info(),
+        clock_off_ms=replica.cluster.clocks.off_ms,
         **service.readiness.info(),
         drill=int(service.settings.drill),
         machines_stranded=", ".join(service.grouping.stranded_machines()),

@@ -1,10 +1,10 @@
-"""Connects a shard to its front. Everything here runs in the serving loop, and never blocks.
+"""Connects a replica to its front. Everything here runs in the serving loop, and never blocks.
 
-The shard is this node's replica of the data. The front holds its clients and what they share.
+The replica is this node's copy of the data. The front holds its clients and what they share.
 Call `start` once. After `stop`, keep the loop running until `stopped` is done.
 
-The shard may not import the front. So it reports events to `NodeService`, such as a new role or the
-loading of a snapshot, and the methods here work out what they mean for clients.
+The replica may not import the front. So it reports events to `NodeService`, such as a new role or
+the loading of a snapshot, and the methods here work out what they mean for clients.
 
 A start goes through these steps:
 
@@ -13,7 +13,7 @@ A start goes through these steps:
     open                the data are loaded: we accept clients, and `Engine.start` returns
     caught_up_changed   the node has caught up with the log, and so knows the current users
 
-Besides the shard and the front, the service builds these parts:
+Besides the replica and the front, the service builds these parts:
 
     direct            runs the program's reads in their callers' threads
     readiness         decides whether the readiness probe passes. `changed` checks that again, and
@@ -56,7 +56,7 @@ from pyraft_fast._server.clients.features.watches import ClientWatches
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.clients.program.direct import DirectReads
-from pyraft_fast._server.clients.program.processes import WorkerConnection
+from pyraft_fast._server.clients.program.processes import ProcessConnection
 from pyraft_fast._server.clients.sockets.ports import Ports
 from pyraft_fast._server.cluster.roles import REMOVED
 from pyraft_fast._server.dispatch.bound_command import system_write
@@ -64,13 +64,13 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.machine_writes.timers import TimerDriver
-from pyraft_fast._server.process.groups import GroupReplica
+from pyraft_fast._server.process.groups import GroupNode
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
 from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
@@ -80,7 +80,7 @@ QUIET_LOAD_SECONDS: Final = 0.5  # clients of a node that loads for longer get L
 STATUS_SECONDS: Final = 1.0
 
 
-class WorkerPort(NamedTuple):
+class ProcessPort(NamedTuple):
     """The socket for a web server's other workers, and the check of each connection."""
 
     listener: socket.socket
@@ -111,7 +111,7 @@ class NodeService:
         self.loop = loop
         self.system = system
 
-        shard = self.shard = Shard(
+        replica = self.replica = Replica(
             host,
             settings,
             callbacks,
@@ -122,11 +122,11 @@ class NodeService:
             system=system,
             make_snapshot_writer=system.make_snapshot_writer,
         )
-        self.state = shard.state
-        self.link = shard.link
-        self.availability = shard.cluster.availability
-        self.saving = shard.log.saving
-        self._sweep_soon = shard.context.sweep_soon  # schedules the check for timeouts
+        self.state = replica.state
+        self.link = replica.link
+        self.availability = replica.cluster.availability
+        self.saving = replica.log.saving
+        self._sweep_soon = replica.context.sweep_soon  # schedules the check for timeouts
 
         # A command such as CLIENT KILL may reach another node through a load balancer, and its id
         # must not match a client there. So each start counts client ids from a random number. They
@@ -134,55 +134,59 @@ class NodeService:
         last_id = system.new_rng().randrange(2**50, 2**52)
         front = self.front = Front(
             loop,
-            shard.agreement.dispatch_table,
-            shard.paths.reader,
-            flush_soon=shard.turn.flush_soon,
+            replica.agreement.dispatch_table,
+            replica.paths.reader,
+            flush_soon=replica.turn.flush_soon,
             members=self._members,
             last_id=last_id,
         )
-        self.direct = DirectReads(front, shard.agreement.dispatch_table, shard.state)
+        self.direct = DirectReads(front, replica.agreement.dispatch_table, replica.state)
         self.readiness = Readiness(
-            shard.context,
-            shard.agreement,
-            shard.checks,
-            shard.paths,
-            shard.log,
-            shard.cluster,
-            shard.memory,
+            replica.context,
+            replica.agreement,
+            replica.checks,
+            replica.paths,
+            replica.log,
+            replica.cluster,
+            replica.memory,
         )
         self.timers = TimerDriver(
             host,
             loop,
-            shard.agreement.versions.announcer.machines,
+            replica.agreement.versions.announcer.machines,
             submit=lambda words, answer: self.call(Call(words, 0, answer)),
-            log_time_ms=shard.cluster.clocks.now_ms,
-            on_round=shard.paths.pipeline.timer_round_began,
+            log_time_ms=replica.cluster.clocks.now_ms,
+            on_round=replica.paths.pipeline.timer_round_began,
             may_run=not settings.drill,
         )
         # Users are replicated, so a node knows them only once it has caught up. Until then, this
         # limits what clients may do, and checks logins against a copy of the users in a file.
         self.startup_access = StartupAccess(
-            shard.context, shard.cluster, shard.log.applier, shard.agreement.stall, self.readiness
+            replica.context,
+            replica.cluster,
+            replica.log.applier,
+            replica.agreement.stall,
+            self.readiness,
         )
 
         self.waits = Waits(loop, front)
-        shard.agreement.dispatch_table.attach_waits(self.waits)
+        replica.agreement.dispatch_table.attach_waits(self.waits)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
-        self._watching = ClientWatches(front, shard.log)
+        self._watching = ClientWatches(front, replica.log)
         stranger = partial(refuse_stranger, settings)
         self._permissions = Permissions(
-            front, self.startup_access, shard.log.applier, refuse_stranger=stranger
+            front, self.startup_access, replica.log.applier, refuse_stranger=stranger
         )
-        self.grouping = GroupReplica(self)  # for keys that are sharded over several Raft groups
+        self.grouping = GroupNode(self)  # for keys that are sharded over several Raft groups
 
         # Handlers reach the clients and the log through these hooks on the store.
         store = host.store
         store.databases.users.attach_log(
-            propose=self.grouping.share, catch_up=shard.paths.reader.catch_up
+            propose=self.grouping.share, catch_up=replica.paths.reader.catch_up
         )
-        store.channels.broadcaster = Fanout(front, shard.log.applier)
-        tracking = TrackingTable(front, shard.log.applier, switched=store.changes.switched)
+        store.channels.broadcaster = Fanout(front, replica.log.applier)
+        tracking = TrackingTable(front, replica.log.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
         has_clients = partial(shared_settings.has_sentinel_clients, store)
         self.sentinel_events = SentinelEvents(
@@ -199,32 +203,32 @@ class NodeService:
         self.is_cluster_stopping = False
         self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
-        self._worker_port: WorkerPort | None = None
+        self._worker_port: ProcessPort | None = None
         self._stop: ShutdownSequence | None = None
 
     def start(
         self,
         listener: socket.socket,
         others: Sequence[socket.socket] = (),
-        worker_port: WorkerPort | None = None,
+        process_port: ProcessPort | None = None,
     ) -> None:
         """Start consensus. Clients are served once the data are loaded."""
         self._listener = listener
         self._others = others
-        self._worker_port = worker_port
+        self._worker_port = process_port
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
-        loop.run_first(self.shard.paths.output.send)  # since any callback may be slow
-        for name in self.shard.agreement.dispatch_table.hidden():
+        loop.run_first(self.replica.paths.output.send)  # since any callback may be slow
+        for name in self.replica.agreement.dispatch_table.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} is a connection command; "
                 "give it another name"
             )
-        self.shard.begin()
+        self.replica.begin()
 
     def _members(self) -> Members:
         """The applied membership. A restarted node knows its cluster before it has applied one."""
-        members = self.shard.log.applier.members
+        members = self.replica.log.applier.members
         return members._replace(cluster=self.link.cluster or members.cluster)
 
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -241,7 +245,7 @@ class NodeService:
         """Stop because of an unexpected exception. Nothing more is proposed or answered."""
         self.state.fail(f"the serving thread has failed: {error!r}", 1)
         self.front.halt("the node has failed")
-        self.shard.drop_consensus()
+        self.replica.drop_consensus()
         # A shutdown that is under way must not go on waiting for consensus.
         if self._stop is not None:
             self._stop.over()
@@ -250,12 +254,12 @@ class NodeService:
         """Apply settings that CONFIG SET or the program has changed."""
         self.front.slow_log.choose(self.settings)
         self.front.limit_clients(self.settings)
-        self.shard.settings_changed()
+        self.replica.settings_changed()
 
-    # Called by the shard
+    # Called by the replica
 
     def caught_up_changed(self) -> None:
-        """The shard has caught up with the log, or has fallen behind."""
+        """The replica has caught up with the log, or has fallen behind."""
         if self.availability.is_current:
             self.startup_access.open()
             self._permissions.review()  # checks the earlier logins against the current users
@@ -272,10 +276,10 @@ class NodeService:
             if self._worker_port is not None:
                 listener, admits = self._worker_port
                 connect = partial(
-                    WorkerConnection,
+                    ProcessConnection,
                     self.front,
                     submit=self.call,
-                    settle=self.shard.flush_replies,
+                    settle=self.replica.flush_replies,
                     admits=admits,
                 )
                 self.ports.add(self.system.make_client_port(self.loop, listener, connect))
@@ -313,25 +317,25 @@ class NodeService:
 
     def role_changed(self) -> None:
         """Pass on a change of this node's role, or of the leader that it knows."""
-        if (self.shard.role.role == REMOVED) != self._is_removed:
+        if (self.replica.role.role == REMOVED) != self._is_removed:
             self._removal_changed()
-        self.sentinel_events.role_changed(self.shard.role)
-        self.timers.lead(self.shard.role.role == "leader" and self.shard.role.serving)
+        self.sentinel_events.role_changed(self.replica.role)
+        self.timers.lead(self.replica.role.role == "leader" and self.replica.role.serving)
         self.readiness.changed()
         self._note_leader()
         self._check_outage()
 
     def _note_leader(self) -> None:
-        if self.shard.role.leader_nid:
+        if self.replica.role.leader_nid:
             self.leader_known_at = self.system.monotonic()
 
     def _check_outage(self) -> None:
         """Have `Outage` time a lack of a leader. It warns first, and later calls `_send_away`."""
-        if self.shard.role.serving:
+        if self.replica.role.serving:
             self.front.mark_connected()  # undoes the `mark_cut_off` in `_send_away`
         if not (self._is_removed or self.state.is_stopping):
             peers = self.status.get("peers", [])
-            self._outage.check(self.shard.role.serving, self.loop.time(), peers)
+            self._outage.check(self.replica.role.serving, self.loop.time(), peers)
 
     def _send_away(self) -> None:
         """The node is cut off, so clients that wait for others' writes should try another one."""
@@ -349,11 +353,11 @@ class NodeService:
         entry, our pending writes have certainly failed. Otherwise they may precede it in the log,
         and get UNCERTAIN.
         """
-        shard = self.shard
+        replica = self.replica
         out = "this node was removed from the cluster"
         # Apply the committed entries that are still in the ring. The removal may be among them.
-        shard.turn.apply_remaining()
-        is_applied = shard.log.applier.incarnation in shard.log.applier.members.removed
+        replica.turn.apply_remaining()
+        is_applied = replica.log.applier.incarnation in replica.log.applier.members.removed
 
         self._is_removed = not self._is_removed
         if not self._is_removed:
@@ -366,11 +370,11 @@ class NodeService:
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
         self.front.gate.close(error)
-        shard.paths.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
-        shard.refuse_unsent(error)
+        replica.paths.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
+        replica.refuse_unsent(error)
         # A blocking command such as BLPOP may have had a write in flight. Deliver that write's own
         # error first, which may be UNCERTAIN, and only then end the remaining waits.
-        shard.flush_replies()
+        replica.flush_replies()
         self.waits.end_all(error)
         close_all(self.host, out)
 
@@ -410,7 +414,9 @@ class NodeService:
         """Whether a handler is running. Commands from this thread then come from that handler."""
         # These stand for a write, an admin command and a read.
         return (
-            self.shard.log.applier.applying or self.front.reader.alone or self.front.reader.reading
+            self.replica.log.applier.applying
+            or self.front.reader.alone
+            or self.front.reader.reading
         )
 
     def is_in_programs_callback(self) -> bool:
@@ -453,7 +459,7 @@ class NodeService:
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. Returns None if they can be changed only here for now."""
         # Only an admin command (`alone`) may propose a write of its own.
-        if not (self.shard.paths.reader.alone and self.availability.is_current):
+        if not (self.replica.paths.reader.alone and self.availability.is_current):
             return None
         return self.grouping.share([shared_settings.SHARE, values])
 
@@ -467,10 +473,12 @@ class NodeService:
             self.readiness.status_requested()
             self.link.ask_status(self._status_received)
 
-        self.shard.second_passed(self.status.get("peers", []))
-        is_serving = self.shard.role.serving and self.availability.is_current
+        self.replica.second_passed(self.status.get("peers", []))
+        is_serving = self.replica.role.serving and self.availability.is_current
         # A follower runs timers that are overdue, unless the leader has just said that it is busy.
-        self.timers.second_passed(is_serving and not self.shard.machines.takeover.was_leader_busy)
+        self.timers.second_passed(
+            is_serving and not self.replica.machines.leader_watch.was_leader_busy
+        )
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.startup_access.save()
@@ -484,9 +492,9 @@ class NodeService:
         self.status = status
         self._note_leader()
         self.readiness.second_passed(status)
-        self.shard.cluster.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
-        self.sentinel_events.update_members(self.shard.log.applier.members.members)
-        self.shard.cluster.events.peers_reported(status.get("peers", []))
+        self.replica.cluster.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
+        self.sentinel_events.update_members(self.replica.log.applier.members.members)
+        self.replica.cluster.events.peers_reported(status.get("peers", []))
         self.sentinel_events.update_status(status.get("peers", []))
 
     def stop_with_all(self) -> None:

@@ -75,7 +75,7 @@ class ServingThread:
         # numbers may repeat. Do not warn during a replay, since the level may have risen later.
         if not store.databases.seed and store.tracker.handler and service.availability.is_current:
             store.databases.warnings.warn(store.tracker.handler, REPEATING_NUMBERS)
-        return service.shard.log.applier.rng
+        return service.replica.log.applier.rng
 
     def open_loop(self) -> Any:
         """Make the `ServingLoop` for the next service."""
@@ -118,7 +118,7 @@ class ServingThread:
         self._host.store.tracker.reserve(service.is_in_programs_callback)
 
         try:
-            service.shard.machines.watchdog.start()
+            service.replica.machines.watchdog.start()
             while not service.stopped.done():
                 try:
                     loop.run_forever()
@@ -128,7 +128,7 @@ class ServingThread:
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
-            service.shard.machines.watchdog.stop()
+            service.replica.machines.watchdog.stop()
             asyncio.set_event_loop(None)
             loop.close()
             self._host.store.tracker.reserve(None)
@@ -146,6 +146,6 @@ class ServingThread:
             self.ident = 0
         if self.service is not None:
             self.service.front.release_sockets()
-            self.service.shard.machines.supervisor.forked()
+            self.service.replica.machines.supervisor.forked()
             if not self.in_direct_read():
                 self.service.direct.thread = 0  # another thread's read does not go on in the child

@@ -32,9 +32,9 @@ from pyraft_fast._server.clients.features.waiters import Waits
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.sockets.ports import Ports
 from pyraft_fast._server.consensus import ConsensusRequest
-from pyraft_fast._server.process.groups import GroupReplica
+from pyraft_fast._server.process.groups import GroupNode
 from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
 
@@ -51,7 +51,7 @@ def refusal() -> TryAgain:
     return TryAgain("the node is stopping; the command was not executed")
 
 
-def needs_last_snapshot(shard: Shard) -> bool:
+def needs_last_snapshot(replica: Replica) -> bool:
     """Whether a replay of the log would need the program's code, and a snapshot can prevent that.
 
     The node may be stopping for an upgrade, after which its handlers could do something else.
@@ -59,9 +59,9 @@ def needs_last_snapshot(shard: Shard) -> bool:
     # The data must be complete and correct, and the node not stalled at an entry that it cannot
     # run.
     return (
-        shard.log.saving.replay_needs_program
-        and shard.state.is_whole()
-        and not shard.agreement.stall
+        replica.log.saving.replay_needs_program
+        and replica.state.is_whole()
+        and not replica.agreement.stall
     )
 
 
@@ -69,11 +69,11 @@ class ShutdownHost(Protocol):
     """The parts of `NodeService` that a shutdown uses."""
 
     loop: asyncio.AbstractEventLoop
-    shard: Shard
+    replica: Replica
     front: Front
     readiness: Readiness
     waits: Waits
-    grouping: GroupReplica
+    grouping: GroupNode
     is_cluster_stopping: bool  # all other nodes are being stopped too
     writes_last_snapshot: bool  # while we set this, `Engine` waits beyond its time limit
     stopped: Future
@@ -85,12 +85,12 @@ class ShutdownSequence:
     def __init__(self, service: ShutdownHost, ports: Ports | None) -> None:
         self._service = service
         self._ports, self._front = ports, service.front
-        shard = self._shard = service.shard
-        self._link, self._state, self._turn = shard.link, shard.state, shard.turn
+        replica = self._replica = service.replica
+        self._link, self._state, self._turn = replica.link, replica.state, replica.turn
         self._proposer, self._applier, self._saving = (
-            shard.paths.proposer,
-            shard.log.applier,
-            shard.log.saving,
+            replica.paths.proposer,
+            replica.log.applier,
+            replica.log.saving,
         )
         self._until = 0.0  # deadline for commands in flight, in loop time
         self._silent_at = 0.0  # when idle connections are closed
@@ -129,7 +129,7 @@ class ShutdownSequence:
             return
         # Without a leader, unsent commands cannot succeed. Refuse them as soon as no client waits
         # for a write that was sent before them.
-        if not (self._shard.role.serving or self._proposer.is_awaited_sent):
+        if not (self._replica.role.serving or self._proposer.is_awaited_sent):
             self._refuse_rest()
 
         can_answer = self._link.process is not None and self._state.is_sound()
@@ -163,13 +163,13 @@ class ShutdownSequence:
         refused = refusal()
         is_awaited = True
         while is_awaited:
-            self._shard.refuse_unsent(refused)
-            self._shard.flush_replies()
+            self._replica.refuse_unsent(refused)
+            self._replica.flush_replies()
             # A refusal lets a client's next pipelined commands in, so look for writes and reads
             # again. The `postponed` reads are those that wait until the data are complete.
             is_awaited = (
                 self._proposer.is_awaited
-                or not self._shard.paths.read_queue.idle
+                or not self._replica.paths.read_queue.idle
                 or bool(self._front.reader.postponed)
             )
 
@@ -178,7 +178,7 @@ class ShutdownSequence:
     def _leave(self) -> None:
         """Ask consensus to disconnect. It hands over leadership first, unless all nodes stop."""
         service, consensus = self._service, self._link.process
-        self._shard.memory.expiry.lead(False)  # propose no more entries to expire keys
+        self._replica.memory.expiry.lead(False)  # propose no more entries to expire keys
         self._front.is_parting = True  # a refusal now closes its connection too
         self._silent_at = service.loop.time() + SILENT_SECONDS
         if consensus is None:
@@ -206,7 +206,7 @@ class ShutdownSequence:
 
         # If consensus has exited meanwhile, `over` has run and has stopped the snapshot writer.
         service.writes_last_snapshot = (
-            needs_last_snapshot(self._shard) and self._link.process is not None
+            needs_last_snapshot(self._replica) and self._link.process is not None
         )
         if not service.writes_last_snapshot:
             self._end()
@@ -242,17 +242,17 @@ class ShutdownSequence:
     def _stop_parts(self) -> None:
         service = self._service
         service.grouping.stop()
-        self._shard.drop_consensus()  # answers the sent writes with UNCERTAIN
+        self._replica.drop_consensus()  # answers the sent writes with UNCERTAIN
         self._refuse_rest()
         # Drops replies that wait for other nodes to confirm our data.
-        self._shard.checks.monitor.stop()
+        self._replica.checks.monitor.stop()
 
         # Consensus can report no more roles, so we clear the role ourselves. That skips the
         # usual callbacks, such as `on_candidate`, but a leader's program must hear of the loss.
-        before = self._shard.role
-        self._shard.cluster.roles.retire()
+        before = self._replica.role
+        self._replica.cluster.roles.retire()
         if before.role == "leader":
-            self._shard.cluster.events.callbacks.notify("on_leader_lost")
+            self._replica.cluster.events.callbacks.notify("on_leader_lost")
 
         # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)

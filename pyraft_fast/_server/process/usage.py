@@ -78,7 +78,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     # whether this one is ready.
     service.readiness.report()
 
-    shard, writer, ports = service.shard, service.saving.writer, service.ports
+    replica, writer, ports = service.replica, service.saving.writer, service.ports
     # Copy the workers first, because another thread of the program may add one.
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
     found.update(
@@ -95,20 +95,22 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
             for store in host.store.databases.selectable()
             if store.data or not store.number
         },
-        commits=shard.paths.proposer.flow.commits,  # times from sending writes to applying them
-        rounds=shard.paths.read_queue.round_times,  # times to confirm that reads are fresh
-        written_total=shard.log.applier.commands_total,
+        commits=replica.paths.proposer.flow.commits,  # times from sending writes to applying them
+        rounds=replica.paths.read_queue.round_times,  # times to confirm that reads are fresh
+        written_total=replica.log.applier.commands_total,
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
         services={service.name: _facts_of(service) for service in settings.services},
         program_commands=[spec.name for spec in specs],
-        commands_with_secrets=_with_secrets(specs, shard.agreement.dispatch_table.executor.secrets),
+        commands_with_secrets=_with_secrets(
+            specs, replica.agreement.dispatch_table.executor.secrets
+        ),
         members_down=[member["nid"] for member in found["members"] if is_down(member)],
         # The nodes have yet to agree on some handler, or ours lacks an agreed version (`foreign`).
-        is_settling=shard.agreement.versions.negotiator.is_settling()
-        or bool(shard.agreement.versions.chooser.foreign),
-        recent=list(shard.cluster.events.recent),
+        is_settling=replica.agreement.versions.negotiator.is_settling()
+        or bool(replica.agreement.versions.chooser.foreign),
+        recent=list(replica.cluster.events.recent),
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),

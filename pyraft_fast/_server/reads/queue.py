@@ -109,24 +109,24 @@ class ReadQueue:
 
         # Reads without a round join these groups. For statistics, `_fulfil` adds the other reads to
         # their counts.
-        self._at_once = {level: read_group(level, True) for level in LEVELS}
-        self.strict = self._make_level(ReadLevel(LINEARIZABLE), None)
-        self.leased = self._make_level(ReadLevel(LEASE), self.is_leased)
-        self.local = self._make_level(ReadLevel(LOCAL), lambda: True)
-        self.default = self.level(parse_level(default))
+        self._at_once = {read_level: read_group(read_level, True) for read_level in LEVELS}
+        self.strict = self._make_mode(ReadLevel(LINEARIZABLE), None)
+        self.leased = self._make_mode(ReadLevel(LEASE), self.is_leased)
+        self.local = self._make_mode(ReadLevel(LOCAL), lambda: True)
+        self.default = self.mode_for(parse_level(default))
 
         self._held: list[ReadGroup] = []  # waiting for a leader
         self._asked: dict[int, ReadGroup] = {}  # by context
         self.behind: list[tuple[int, int, ReadGroup]] = []  # a heap: (read index, context, group)
         self._turn_scheduled = False
 
-    def level(self, wanted: ReadLevel) -> ReadMode:
+    def mode_for(self, wanted: ReadLevel) -> ReadMode:
         """Return the implementation of a read level."""
         if wanted.name == MAX_AGE:
-            return self._make_level(wanted, partial(self.is_fresh, wanted.age_ms * NS_PER_MS))
+            return self._make_mode(wanted, partial(self.is_fresh, wanted.age_ms * NS_PER_MS))
         return {LINEARIZABLE: self.strict, LEASE: self.leased, LOCAL: self.local}[wanted.name]
 
-    def _make_level(self, wanted: ReadLevel, is_current: Callable[[], bool] | None) -> ReadMode:
+    def _make_mode(self, wanted: ReadLevel, is_current: Callable[[], bool] | None) -> ReadMode:
         rounds = self.lease if wanted.name == LEASE else self.linearizable
         return ReadMode(wanted, is_current, self._at_once[wanted.name], rounds)
 
@@ -215,7 +215,7 @@ class ReadQueue:
         group.context = self._contexts
         group.asked_ns = self.steady_ns()
         self._asked[group.context] = group
-        self.sink.read(group.context, group.level is LEASE)
+        self.sink.read(group.context, group.read_level is LEASE)
 
     def set_serving(self, serving: bool) -> None:
         """Record whether a leader is known, and start the rounds that waited for one."""
@@ -285,7 +285,7 @@ class ReadQueue:
         self._advance_clock(group.clock_ms)
         self.fresh_ns = max(self.fresh_ns, group.asked_ns)
         # A read with a maximum age that has needed a round counts as linearizable.
-        counted = self.leased if group.level is LEASE else self.strict
+        counted = self.leased if group.read_level is LEASE else self.strict
         counted.at_once.count += group.count
         group.confirm(self._senders_to_flush)
 
@@ -302,9 +302,9 @@ class ReadQueue:
         # the deadline of one that has waited for seconds. So we close those that are GATHER_SECONDS
         # old. A group's deadline is ANSWER_SECONDS after its first read.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
-        for level in (self.linearizable, self.lease):
-            if level.open.requesters and level.open.deadline <= late:
-                self._held.append(level.take())  # later reads get a deadline of their own
+        for read_level in (self.linearizable, self.lease):
+            if read_level.open.requesters and read_level.open.deadline <= late:
+                self._held.append(read_level.take())  # later reads get a deadline of their own
 
         now = timeout_clock(now - grace_seconds, self.serving)  # earlier timeouts without a leader
         groups = [group for group in self._asked.values() if group.deadline <= now]

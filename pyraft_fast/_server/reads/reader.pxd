@@ -32,7 +32,7 @@ cdef class Reader:
     cdef _enter_time(self, now_ms)
     cdef _leave_time(self, before_ms)
     cpdef read(self, Requester requester, BoundCommand command, words)
-    @cython.locals(level=ReadMode)
+    @cython.locals(read_level=ReadMode)
     cdef ReadGroup join(self, Requester requester, BoundCommand command, words, ReadGroup group)
     @cython.locals(run=ReadRun, group=ReadGroup)
     cpdef run_reads(self, Requester requester)

@@ -158,8 +158,8 @@ class Reader:
     ) -> ReadGroup:
         """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
-            level: ReadMode = requester.read_mode
-            group = level.join(requester)
+            read_level: ReadMode = requester.read_mode
+            group = read_level.join(requester)
         else:
             group.count += 1
         requester.queue_read(group, command, words)

@@ -11,7 +11,7 @@ that applies it checks whether it has the declared data. If not, it keeps a snap
 and stands still until it has loaded them (`reload`). Snapshots carry the digest sums, so data from
 a wrong source show up as another difference.
 
-The shard calls `begin` once, and `second_passed` every second. The monitor calls `differs`, which
+The replica calls `begin` once, and `second_passed` every second. The monitor calls `differs`, which
 leads through `_check` to `_declare`. When the entry is applied, `_repairs`, the replicated record
 of repairs, suspends the culprit if that is due, and calls `_on_entry`, which leads to `_applied`.
 

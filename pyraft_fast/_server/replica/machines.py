@@ -12,7 +12,7 @@ from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
 from pyraft_fast._server.replica.subsystem import Context, Subsystem
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
-from pyraft_fast._server.time_limits.leader_watch import Takeover
+from pyraft_fast._server.time_limits.leader_watch import LeaderWatch
 from pyraft_fast._server.time_limits.watchdog import Watchdog
 from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch
 
@@ -61,16 +61,16 @@ class MachineSubsystem(Subsystem):
             log_time_ms=cluster.clocks.now_ms,
             apply_soon=resume_log,
         )
-        self.takeover = Takeover(
+        self.leader_watch = LeaderWatch(
             host,
             paths.proposer,
             link,
             cluster.roles,
             cluster.availability,
             cluster.events,
-            # A node that is in a slow call sends the note BUSY, which `Takeover` receives so as not
-            # to mistake that node for a hung leader. `handoff` needs the news too: in a rollout, it
-            # waits for a newer node to execute a batch, and must then wait longer.
+            # A node that is in a slow call sends the note BUSY, which `LeaderWatch` receives so as
+            # not to mistake that node for a hung leader. `handoff` needs the news too: in a
+            # rollout, it waits for a newer node to execute a batch, and must then wait longer.
             on_busy=self.driver.handoff.extend_pause,
             catch_up=paths.reader.catch_up,
         )
@@ -80,7 +80,7 @@ class MachineSubsystem(Subsystem):
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.supervisor.second_passed()
-        self.takeover.second_passed(peers)
+        self.leader_watch.second_passed(peers)
 
     def reset_stats(self) -> None:
         self.driver.times.clear()

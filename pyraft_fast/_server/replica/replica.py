@@ -1,9 +1,9 @@
 """This node's replica of one Raft group: the link to consensus, the applied log and the data.
 
-`Shard` passes on the events that concern several subsystems, so that none serves half-loaded data
-or uses a dead consensus process. Clients belong to the `ShardOwner`.
+`Replica` passes on the events that concern several subsystems, so that none serves half-loaded data
+or uses a dead consensus process. Clients belong to the `ReplicaOwner`.
 
-A shard's life
+A replica's life
 --------------
 1. The owner calls `begin`, which starts consensus.
 2. Consensus opens its files, and we get `_ready`.
@@ -49,7 +49,7 @@ from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
 from pyraft_fast._server.replica.sweeper import Sweeper
 from pyraft_fast._server.replica.turn import Turn
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.upgrades.agreement import Program
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
@@ -60,14 +60,14 @@ from pyraft_fast.errors import RaftException, Uncertain
 from pyraft_fast.future import Future
 
 
-class ShardOwner(MemoryOwner, Protocol):
-    """The object that runs the shard and has its clients: `process.service.NodeService`."""
+class ReplicaOwner(MemoryOwner, Protocol):
+    """The object that runs the replica and has its clients: `process.service.NodeService`."""
 
     def open(self) -> None:
         """The data are loaded for the first time, so clients may connect."""
 
     def role_changed(self) -> None:
-        """`Shard.role` or `proposer.serving` may have changed, and so the node's readiness."""
+        """`Replica.role` or `proposer.serving` may have changed, and so the node's readiness."""
 
     def caught_up_changed(self) -> None:
         """The node has caught up with the log, or has fallen behind."""
@@ -85,7 +85,7 @@ class ShardOwner(MemoryOwner, Protocol):
         """Consensus has exited during a shutdown."""
 
 
-class Shard:
+class Replica:
     """Builds the subsystems, and keeps them in step. Other threads may only read its attributes.
 
     `spawn` starts a consensus process. `connection_commands` are the commands that act on a
@@ -100,7 +100,7 @@ class Shard:
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
         connection_commands: Commands,
-        owner: ShardOwner,
+        owner: ReplicaOwner,
         system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
     ) -> None:
@@ -112,7 +112,7 @@ class Shard:
         host.store.changes.choose_events(settings.notify_events)
 
         sweep_soon = DeferredCall(loop, self._sweep, SWEEP_SECONDS)
-        state = self.state = ShardState(host)
+        state = self.state = ReplicaState(host)
         link = self.link = Link(loop, spawn, state, sweep_soon)
         context = self.context = Context(host, settings, loop, system, state, link, sweep_soon, [])
 
@@ -148,7 +148,7 @@ class Shard:
             log.applier,
             cluster.clocks,
             checks.monitor,
-            machines.takeover,
+            machines.leader_watch,
             self.flush_replies,
         )
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
@@ -261,7 +261,7 @@ class Shard:
         if not note.startswith(REPORT_PREFIX):
             census = self._host.store.channels.census
             for part in (
-                self.machines.takeover,
+                self.machines.leader_watch,
                 self.machines.supervisor,
                 self.agreement.versions,
                 census,

@@ -1,4 +1,4 @@
-"""What all subsystems of a shard share, and the rare events that reach them."""
+"""What all subsystems of a replica share, and the rare events that reach them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Context:
     settings: Settings
     loop: asyncio.AbstractEventLoop
     system: System
-    state: ShardState
+    state: ReplicaState
     link: Link
     sweep_soon: DeferredCall  # call it when something begins to wait, so that it can time out
     senders_to_flush: list[Requester]  # they have answers to send at the end of the turn
@@ -45,9 +45,9 @@ class RoleChange(NamedTuple):
 
 
 class Subsystem:
-    """Builds some of a shard's parts, and passes on the events that concern them.
+    """Builds some of a replica's parts, and passes on the events that concern them.
 
-    The shard calls these methods on all subsystems, in the order in which it has built them.
+    The replica calls these methods on all subsystems, in the order in which it has built them.
     """
 
     def begin(self) -> None:

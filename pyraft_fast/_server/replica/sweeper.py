@@ -17,7 +17,7 @@ from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.replica.paths import PathSubsystem
 from pyraft_fast._server.replica.subsystem import Context
-from pyraft_fast._server.time_limits.leader_watch import Takeover
+from pyraft_fast._server.time_limits.leader_watch import LeaderWatch
 
 LATE_SECONDS: Final = 0.5  # an entry or a timer that is this late has waited behind other work
 
@@ -32,7 +32,7 @@ class Sweeper:
         applier: Applier,
         clocks: Clocks,
         monitor: DivergenceMonitor,
-        takeover: Takeover,
+        leader_watch: LeaderWatch,
         flush_replies: Callable[[], None],
     ) -> None:
         self._loop = context.loop
@@ -46,7 +46,7 @@ class Sweeper:
         self._applier = applier
         self._clocks = clocks
         self._monitor = monitor
-        self._takeover = takeover
+        self._leader_watch = leader_watch
         self._flush_replies = flush_replies
         self._swept_index = 0  # the applied index at the previous sweep
 
@@ -65,7 +65,7 @@ class Sweeper:
         # and held replies are judged by the time before the delay. Writes and reads can use `now`,
         # since their limits were restarted above, unless this node is not serving anyway.
         polled_at = self._sweep_soon.asked_at if was_held_up else now
-        self._takeover.sweep()
+        self._leader_watch.sweep()
         grace_seconds = self._settings.failover_wait_seconds  # the user's addition to all limits
         self._proposer.sweep(now - grace_seconds)
         self._read_queue.sweep(now, grace_seconds)

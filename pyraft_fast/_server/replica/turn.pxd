@@ -6,7 +6,7 @@ from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.dispatch.output cimport OutputStage
 from pyraft_fast._server.dispatch.requester cimport flush_all
 from pyraft_fast._server.machine_writes.driver cimport MachineWriteDriver
-from pyraft_fast._server.state cimport ShardState
+from pyraft_fast._server.state cimport ReplicaState
 
 cdef int KIND_READ
 cdef unsigned long long HORIZON_UNIT, SOLE_VOTER
@@ -15,7 +15,7 @@ cdef unsigned long long HORIZON_UNIT, SOLE_VOTER
 cdef class Turn:
     cdef list _senders_to_flush
     cdef readonly object drain_soon, flush_soon
-    cdef ShardState _state
+    cdef ReplicaState _state
     cdef OutputStage _output
     cdef public bint is_role_pending, has_waiters
     cdef Applier _applier

@@ -1,15 +1,15 @@
-"""A shard's turn: apply committed entries for a bounded time, and then send the replies.
+"""A replica's turn: apply committed entries for a bounded time, and then send the replies.
 
-Entries and confirmations of reads arrive as records in the ring. The shard calls `drain` when there
-are new ones, and again after a load or a stall, during which applying pauses. Applying stops after
-10 ms, so that a backlog does not keep the node from its sockets. No reply leaves before the
+Entries and confirmations of reads arrive as records in the ring. The replica calls `drain` when
+there are new ones, and again after a load or a stall, during which applying pauses. Applying stops
+after 10 ms, so that a backlog does not keep the node from its sockets. No reply leaves before the
 monitor, which compares results between nodes, has seen its entry.
 
     drain ─► _confirm_reads, _apply_slice ─► _drain_some ─► the applier, record by record
           ─► monitor.turn, which compares and reports new digests
           ─► flush_replies
 
-This module is compiled, and many of the shard's parts are not. So it calls them only when a field
+This module is compiled, and many of the replica's parts are not. So it calls them only when a field
 shows that they have work. A turn for a lone SET then runs no interpreted code.
 """
 

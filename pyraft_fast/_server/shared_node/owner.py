@@ -7,8 +7,8 @@ This is also where a reload is noticed, since each client says which code it has
 worker hands the node over as soon as a client has newer code. A dedicated process asks its
 `Succession`, and until it is replaced, tells newer workers that the node is not ready.
 
-The `Succession` describes each worker as a `Worker`. Its `change` names what is new in that
-worker's release, and is empty if nothing is. `is_due` is set while a replacement is under way.
+The `Succession` describes each worker as a `ConnectedProcess`. Its `change` names what is new in
+that worker's release, and is empty if nothing is. `is_due` is set while a replacement is under way.
 
 A connection goes through `connection_made`, which greets the client, and `on_hello`, which calls
 `admit`. The client then repeats `catch_up` until the node is ready. Clients of a dedicated process
@@ -38,7 +38,7 @@ from pyraft_fast._server.shared_node.family import is_trusted
 from pyraft_fast._server.shared_node.farewell import prepare_for_exit
 from pyraft_fast._server.shared_node.journal import Journal, Subscriber
 from pyraft_fast._server.shared_node.rendezvous import GREETING, PROTOCOL
-from pyraft_fast._server.shared_node.succession import ReleaseAge, Succession, Worker
+from pyraft_fast._server.shared_node.succession import ConnectedProcess, ReleaseAge, Succession
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
@@ -143,7 +143,7 @@ class Owner:
         else:
             self.engine.status.report_reload(NO_WORKERS)
 
-    def _workers(self) -> list[Worker]:
+    def _workers(self) -> list[ConnectedProcess]:
         return [client.worker for client in self.clients if client.worker and not client.is_done]
 
     def report(self) -> None:
@@ -246,7 +246,7 @@ class ClientChannel(Channel):
         self.started_at = 0.0  # by its `CodeStamp`
         self._is_refused = False  # it has newer code, so it must wait for the next owner
         self.pid = 0
-        self.worker: Worker | None = None  # set for the workers of a dedicated node
+        self.worker: ConnectedProcess | None = None  # set for the workers of a dedicated node
         self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:

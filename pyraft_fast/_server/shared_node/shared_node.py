@@ -51,7 +51,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.engine_calls import RemoteEngine
-from pyraft_fast._server.process.service import WorkerPort
+from pyraft_fast._server.process.service import ProcessPort
 from pyraft_fast._server.shared_node import family, rendezvous
 from pyraft_fast._server.shared_node.channel import frame
 from pyraft_fast._server.shared_node.code_stamp import CodeStamp, stamp_code
@@ -358,7 +358,7 @@ class SharedNode:
         engine.borrow_lock(lambda: os.dup(self._lock_fd))
         try:
             for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
-            engine.accept_workers(WorkerPort(for_calls, family.is_trusted))
+            engine.accept_workers(ProcessPort(for_calls, family.is_trusted))
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
             # Without sockets, a worker can still use the node itself. A dedicated process would be
@@ -428,7 +428,7 @@ class SharedNode:
         """
         if self._listener is not None:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
-        if self._engine.worker_port is not None:
+        if self._engine.process_port is not None:
             rendezvous.remove(self._folder, calls_socket_name(self._node.nid))
             self._engine.close_worker_port()
         if self._owner is not None:

@@ -62,7 +62,7 @@ class ReleaseAge(enum.Enum):
 
 
 @dataclass
-class Worker:
+class ConnectedProcess:
     """A connected worker. `change` says what is new in its release, if anything."""
 
     request: Request | None
@@ -97,7 +97,7 @@ class Succession:
         self.is_due = threading.Event()
         self.has_successor = False  # it has imported the program, and waits for the lock
 
-    def meet(self, code: CodeStamp, request: Request | None) -> Worker:
+    def meet(self, code: CodeStamp, request: Request | None) -> ConnectedProcess:
         """Compare a new client's release with ours. Our own forked children have no `request`."""
         change = "the code" if code.replaces(self._own.code) else self._files.changed_for(code)
         if not change and request is not None:
@@ -111,11 +111,11 @@ class Succession:
             self._has_met_launcher |= request.worker_pid == self._own.worker_pid
             if self._worker_variables:
                 self._workers[request.worker_pid] = request
-        return Worker(
+        return ConnectedProcess(
             request, ReleaseAge.NEWER if change else ReleaseAge.SAME, change, time.monotonic()
         )
 
-    def follow(self, workers: Sequence[Worker]) -> None:
+    def follow(self, workers: Sequence[ConnectedProcess]) -> None:
         """Begin or call off a replacement. Call this regularly, and when the workers change."""
         ages = {worker.release_age for worker in workers}
         newer = [worker for worker in workers if worker.change]

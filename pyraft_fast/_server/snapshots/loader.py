@@ -1,4 +1,4 @@
-"""Replaces a shard's data with a snapshot, in slices, so that the loop keeps running.
+"""Replaces a replica's data with a snapshot, in slices, so that the loop keeps running.
 
 Loading a large snapshot takes seconds, during which clients must still get their LOADING replies.
 `Applier.load` does the work as a generator, and this module decides when to pause it.
@@ -13,7 +13,7 @@ from typing import Final
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.consensus import Consensus
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 
 SLICE_SECONDS: Final = 0.01  # of loading, before sockets are polled again
 
@@ -25,7 +25,7 @@ class SnapshotLoader:
         self,
         loop: asyncio.AbstractEventLoop,
         applier: Applier,
-        state: ShardState,
+        state: ReplicaState,
         system: System,
         on_begin: Callable[[str], None],
         on_end: Callable[[Consensus | None], None],

@@ -17,7 +17,7 @@ from typing import Any, Final
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
@@ -46,7 +46,7 @@ class Purge:
         store: Store,
         applier: Applier,
         link: Link,
-        state: ShardState,
+        state: ReplicaState,
         want: Callable[[Future, None], None],
     ) -> None:
         self._loop = loop

@@ -4,7 +4,7 @@ Raft does not notice that, because the leader's consensus process still sends he
 node watches its own oldest batch of writes:
 
     0.3 s without progress     it sends the leader PROBE, and a working leader answers ALIVE
-    0.9 s without an answer    it tells all nodes TAKEOVER, and asks Raft for the leadership
+    0.9 s without an answer    it tells all nodes DEPOSE, and asks Raft for the leadership
     1.2 s without progress     it resends its batches, in case the leader has dropped them
 
 While a write is merely slow, the leader's watchdog sends BUSY, which starts all three counts again.
@@ -16,8 +16,8 @@ So each probe is followed by an empty linearizable read. That uses the same link
 the leader's consensus process. The time until it returns does not count.
 
 A huge but valid write may keep the GIL for seconds, and would unseat each leader in turn. So every
-takeover triples the *patience* of all nodes, the factor on the time that they wait for an answer,
-until the write gets through. It is back to 1 after a few calm seconds.
+forced transfer triples the *patience* of all nodes, the factor on the time that they wait for an
+answer, until the write gets through. It is back to 1 after a few calm seconds.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.future import Future
 
-# A sweep is the shard's check for timeouts, every 50 ms. We count those instead of reading a clock,
-# so that a pause of this node is not blamed on the leader.
+# A sweep is the replica's check for timeouts, every 50 ms. We count those instead of reading a
+# clock, so that a pause of this node is not blamed on the leader.
 PROBE_SWEEPS: Final = 6
-TAKEOVER_SWEEPS: Final = 18
+DEPOSE_SWEEPS: Final = 18
 RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled each time
-UNREADY_SECONDS: Final = 5  # without a reply, in place of `TAKEOVER_SWEEPS` if nothing waits
+UNREADY_SECONDS: Final = 5  # without a reply, in place of `DEPOSE_SWEEPS` if nothing waits
 WARY_SECONDS: Final = 5  # without trouble, before the patience is back to normal
-PATIENCE_MAX: Final = 81  # times `TAKEOVER_SWEEPS`; each takeover triples it
+PATIENCE_MAX: Final = 81  # times `DEPOSE_SWEEPS`; each forced transfer triples it
 # "stage" is the tag of these notes between nodes.
-PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
+PROBE, ALIVE, BUSY, DEPOSE = NOTES = [packb(["stage", 0, number]) for number in range(4)]
 
 
-class Takeover:
+class LeaderWatch:
     """Watches the leader, and answers the nodes that watch this one.
 
     `on_busy` is called for each BUSY note. `catch_up` starts an empty linearizable read.
@@ -87,7 +87,7 @@ class Takeover:
 
     @property
     def is_wary(self) -> bool:
-        """Whether there has just been a takeover."""
+        """Whether there has just been a forced transfer."""
         return self._patience > 1
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
@@ -113,7 +113,7 @@ class Takeover:
         self._unready_seconds += 1
         self._probe(role)
         if self._unready_seconds > UNREADY_SECONDS * self._patience:
-            self._take_over(role)
+            self._ask_to_lead(role)
 
     def _probe(self, role: RoleStatus) -> None:
         if role.leader_nid == self._host.nid and self._availability.may_compute():
@@ -132,7 +132,7 @@ class Takeover:
         return self._probe_read is None
 
     def _raise_patience(self) -> None:
-        """Triple the patience, but once per term: several nodes may ask for the same takeover."""
+        """Triple the patience, but once per term: several nodes may ask for one transfer."""
         term = self._roles.current.term
         if term != self._wary_term or not self.is_wary:
             self._patience = min(3 * self._patience, PATIENCE_MAX)
@@ -161,14 +161,14 @@ class Takeover:
         self._silent_sweeps += 1
         if self._silent_sweeps % PROBE_SWEEPS == 0:
             self._probe(role)
-        if self._silent_sweeps >= TAKEOVER_SWEEPS * self._patience:
-            self._take_over(role)
+        if self._silent_sweeps >= DEPOSE_SWEEPS * self._patience:
+            self._ask_to_lead(role)
 
-    def _take_over(self, role: RoleStatus) -> None:
+    def _ask_to_lead(self, role: RoleStatus) -> None:
         self._silent_sweeps = 0
         self._unready_seconds = 0
         self._raise_patience()
-        self._link.send_note("", TAKEOVER)
+        self._link.send_note("", DEPOSE)
         text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
         self._host.log_warn(text)
         self._events.note(text)
@@ -183,7 +183,7 @@ class Takeover:
         """Handle a note from another node. Returns False if it is about something else."""
         if note == PROBE and self._availability.may_compute():  # not while it loads a snapshot
             self._link.send_note(nid, ALIVE)
-        elif note == TAKEOVER:
+        elif note == DEPOSE:
             self._raise_patience()
         elif note == BUSY:
             self._silent_sweeps = 0

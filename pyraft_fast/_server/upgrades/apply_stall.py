@@ -27,11 +27,11 @@ from typing import Final
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._native import _entry
 from pyraft_fast._output.development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._store.agreement import HandlerVersion, key_of
-from pyraft_fast._store.targets import SYSTEM_TARGET, worker_of
+from pyraft_fast._store.targets import SYSTEM_TARGET, table_offset_of
 from pyraft_fast._store.watches import EXEC
 
 POLL_SECONDS: Final = 0.05  # between checks for the handler
@@ -69,7 +69,7 @@ def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Handl
         elif is_wrapped(words):
             keys = [key_of(0, str(inner_name(words)).lower())]
         else:
-            keys = [key_of(worker_of(target), str(words[0]).lower())]
+            keys = [key_of(table_offset_of(target), str(words[0]).lower())]
         for key in keys:
             if key in foreign:
                 raise lacking(index, key, foreign[key])
@@ -85,7 +85,7 @@ class ApplyStall:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        state: ShardState,
+        state: ReplicaState,
         versions: Versions,
         on_known: Callable[[], None],
         find_data: Callable[[CannotApply], None],

@@ -11,7 +11,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.upgrades.agreement import (
     can,
     decode,
@@ -51,7 +51,7 @@ class Versions:
         loop: asyncio.AbstractEventLoop,
         settings: Settings,
         system: System,
-        state: ShardState,
+        state: ReplicaState,
         owner: VersionOwner,
     ) -> None:
         self._host = host

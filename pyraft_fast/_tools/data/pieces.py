@@ -9,7 +9,7 @@ A `Value` is a pair of a type and its *plain* form, which consists of Python's o
     hash          a dict
     sorted set    [member, score, member, score, ...]
     stream        [state, groups, block, block, ...], as in `_store.stream_codes`
-    record        a `Record`: a handler's value whose parts keep their Python types
+    record        a `TypedValue`: a handler's value whose parts keep their Python types
 
 A stream's state begins with its last id, its highest deleted id, and the number of entries ever
 added. Each id takes two places: milliseconds and sequence number. Blocks hold the entries. Groups
@@ -25,7 +25,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.data.records import RECORD, Record, collection_kind, dump_record
+from pyraft_fast._commands.data.records import RECORD, TypedValue, collection_kind, dump_record
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
@@ -93,9 +93,9 @@ def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
 def lifetimes_of(key: str, value: Value) -> Iterator[list[Command]]:
     """Yield the commands that give the fields of a hash their deadlines, a batch at a time.
 
-    Only `ExpiringFields`, a kind of dict, and a `Record` can have such deadlines.
+    Only `ExpiringFields`, a kind of dict, and a `TypedValue` can have such deadlines.
     """
-    ends_ms = value[1].ends_ms if isinstance(value[1], (ExpiringFields, Record)) else {}
+    ends_ms = value[1].ends_ms if isinstance(value[1], (ExpiringFields, TypedValue)) else {}
     return _grouped(["HPEXPIREAT", key, str(end), "FIELDS", "1", f] for f, end in ends_ms.items())
 
 
@@ -115,7 +115,7 @@ def _record_pieces(key: str, value: Any) -> Iterator[list[Command]]:
     make = RedisList if isinstance(value, RedisList) else type(value)
     elements = value.items() if make is dict else value
     for number, piece in enumerate(_grouped(elements, _leaves_of)):
-        payload = dump_record(Record(make(piece), {}, continues=number > 0))
+        payload = dump_record(TypedValue(make(piece), {}, continues=number > 0))
         yield [["RESTORE", key, STAGING_MS, payload, "REPLACE"]]
 
 

@@ -212,7 +212,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
     `compare=False`, two stored keys may become equal.
     """
     release = lineage.newest
-    for field, form in release.shape.value_forms.items():
+    for field, form in release.shape.value_types.items():
         # `view` is the field's store. It has a table's items under *names* that encode their keys,
         # and any other field under its own name. `raw` returns a value without decoding it.
         view, problems = release.view_of(field), []

@@ -85,17 +85,17 @@ class ReplaySummary(TypedDict):
 class _ReplayApplier(Applier):
     """An applier that, unlike a node's, continues past commands that the program lacks.
 
-    `service.shard` holds the parts of a node. Its dispatch table finds commands by name. The
+    `service.replica` holds the parts of a node. Its dispatch table finds commands by name. The
     proposer, the read queue and the senders serve clients, and so have nothing to do here.
     """
 
     def __init__(self, service: NodeService, running_digest: RunningDigest) -> None:
         super().__init__(
             service.host,
-            service.shard.agreement.dispatch_table,
-            service.shard.paths.proposer,
-            service.shard.paths.read_queue,
-            service.shard.context.senders_to_flush,
+            service.replica.agreement.dispatch_table,
+            service.replica.paths.proposer,
+            service.replica.paths.read_queue,
+            service.replica.context.senders_to_flush,
             lambda: None,  # the callback for a change of members
             running_digest,
         )
@@ -105,7 +105,7 @@ class _ReplayApplier(Applier):
         #   accepted        the handlers that run although their fingerprint is not the log's
         #   surely_edited   as in `ReplaySummary`
         #   mine.offers     the versions of the handler that this program has
-        self._versions = service.shard.agreement.versions
+        self._versions = service.replica.agreement.versions
         self.missing: Counter[str] = Counter()
         self.system_command_count = 0
 
@@ -329,11 +329,11 @@ class Player(Engine):
         service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
 
         # A node would stop at a handler whose code has changed. Here it must run, and be reported.
-        service.shard.agreement.versions.chooser.accept_changes()
-        service.shard.agreement.versions.refresh()  # reads the program's tables of handlers
+        service.replica.agreement.versions.chooser.accept_changes()
+        service.replica.agreement.versions.refresh()  # reads the program's tables of handlers
         applier = _ReplayApplier(service, running_digest)
         self._applier = applier
-        service.shard.log.replay_with(applier)
+        service.replica.log.replay_with(applier)
         self.thread.stand_in(service)  # handlers expect to run in the serving thread
         return applier
 

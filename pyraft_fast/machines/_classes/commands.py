@@ -62,7 +62,7 @@ def describe_command(
 
     reader = _SignatureReader(machine_class, attribute, function, name)
     parameters, variadic = reader.parameters()
-    answer = reader.answer_form()
+    answer = reader.answer_value_type()
 
     version = machine_class.machine_version or 1
     # `since` promises that callers of the versions from there to ours can be served. That does not
@@ -147,7 +147,7 @@ class _SignatureReader:
             is_needed=declared.default is declared.empty,
         )
 
-    def answer_form(self) -> ValueType:
+    def answer_value_type(self) -> ValueType:
         """Return the form of the answers, which is that of Any if they have no annotation."""
         hint = hint_with_stored(self._function, "return", self._bare.get("return", Any), self._name)
         return ValueType(self._bound(hint), f"{self._name}, its answer", scope=self._scope)

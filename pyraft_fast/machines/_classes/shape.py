@@ -76,7 +76,7 @@ class Shape(NamedTuple):
         return self.stated.get(field, field)
 
     @property
-    def value_forms(self) -> dict[str, ValueType]:
+    def value_types(self) -> dict[str, ValueType]:
         """The type of each field, or of its items."""
         return self.fields | {name: values for name, (_, values) in self.tables.items()}
 

@@ -192,7 +192,7 @@ def _table_forms(
 
 def _check_keys(keys: ValueType, where: str) -> None:
     """Raise ConfigError for a type whose text cannot identify an item."""
-    # A foreign type can be a key only if it has no parts (its codec is `PseudoScalar`) and is
+    # An opaque type can be a key only if it has no parts (its codec is `PseudoScalar`) and is
     # immutable, like `Path`.
     if keys.traits.is_unknown_to_msgspec and not (
         isinstance(keys.codec, PseudoScalar) and keys.is_frozen

@@ -148,7 +148,7 @@ class TimerCalls:
         rules = self._transaction.current_rules()
         method = self.writes[command]
         is_current = all(rules.writer_of(form) is form for form in method.forms)
-        return method if is_current else method.with_forms(rules.writer_of)
+        return method if is_current else method.with_types(rules.writer_of)
 
 
 def _as_stored(data: Any) -> Any:

@@ -62,13 +62,13 @@ class Column:
                 "such as a number, a string or a date, or a list of these"
             )
 
-        # A foreign class is one that msgspec does not know, such as a type of pydantic. Its codec
+        # An opaque class is one that msgspec does not know, such as a type of pydantic. Its codec
         # is a `PseudoScalar`. Unless it is an int, we can sort only its text.
-        self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, PseudoScalar)), None)
-        is_number = self._foreign is not None and _is_integer(self._foreign)
-        self.is_sorted_as_text = self._foreign is not None and not is_number
-        if self._foreign is not None and _is_time(self._foreign):
-            self._foreign.place.warn_once(
+        self._opaque = next((leaf for leaf, _ in leaves if isinstance(leaf, PseudoScalar)), None)
+        is_number = self._opaque is not None and _is_integer(self._opaque)
+        self.is_sorted_as_text = self._opaque is not None and not is_number
+        if self._opaque is not None and _is_time(self._opaque):
+            self._opaque.place.warn_once(
                 "an index sorts this class of times as text, which is not the order of their "
                 "instants. Declare datetime itself, or index a property that returns .timestamp()"
             )
@@ -86,8 +86,8 @@ class Column:
         # Values of the classes in `sortable_classes` have a sort key as they are. `comparable`
         # converts the others. It returns None for a NaN, which has no order and so gets no entry. A
         # field that is itself None is not converted, and does get an entry.
-        self.sortable_classes = ORDERED if self._foreign is None else frozenset()
-        self.comparable = comparable if self._foreign is None else self._comparable
+        self.sortable_classes = ORDERED if self._opaque is None else frozenset()
+        self.comparable = comparable if self._opaque is None else self._comparable
 
     def _leaves(
         self, codec: Codec, at: int, list_depth: int | None
@@ -109,18 +109,18 @@ class Column:
 
     def misorders(self, bound: object) -> bool:
         """Whether the field is sorted as text, although it or `bound` is a number or an address."""
-        if self._foreign is None or not self.is_sorted_as_text:
+        if self._opaque is None or not self.is_sorted_as_text:
             return False
-        cls = self._foreign.cls
+        cls = self._opaque.cls
         return isinstance(bound, NUMERALS) or (isinstance(cls, type) and issubclass(cls, NUMERALS))
 
     def _comparable(self, value: Any) -> Any:
-        """Convert a value of the column's foreign class to the int or str by which it sorts."""
-        if self._foreign is None or value is None:
+        """Convert a value of the column's opaque class to the int or str by which it sorts."""
+        if self._opaque is None or value is None:
             return None
-        if _is_integer(self._foreign):
+        if _is_integer(self._opaque):
             return int(value)
-        data = self._foreign.lower(value, ANSWER)  # pydantic's types are ordered by their text
+        data = self._opaque.lower(value, ANSWER)  # pydantic's types are ordered by their text
         return data if type(data) is str else msgspec.json.encode(data).decode()
 
 

@@ -18,7 +18,7 @@ checked. Start reading at `value_type`, through which other packages use all thi
     record classes        records, record_classes, record_checks, hooks
     the codecs            codecs/, rare_codecs, tagged, pseudo_scalar, members, two_formats
     their helpers         purpose, plain, standard_values, times, iterators
-    pydantic              models, validation, model_codecs, foreign, foreign_records,
+    pydantic              models, validation, model_codecs, opaque, opaque_records,
                           pydantic_internals
     facts about a type    traits/, places, immutable, fingerprinted
     classes that change   stored, unknown_fields, rewriting, walk, enum_translation, enum_fallbacks

@@ -132,12 +132,12 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     form, names = table.form, table.in_order(backwards)
 
     # A type is *fixed* if its values cannot change in place. A transaction does not hold those, so
-    # there is nothing to forget. An *opaque* type has a mutable foreign class, which we cannot
+    # there is nothing to forget. An *opaque* type has a mutable opaque class, which we cannot
     # inspect. While one machine calls another through `self.other(...)`, a savepoint refers to
     # every value that it might have to restore, so none may be forgotten.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
 
-    # A foreign class with a hash may still change in place, unseen by `Loop`. But up to level 9, it
+    # An opaque class with a hash may still change in place, unseen by `Loop`. But up to level 9, it
     # counts as immutable: `value_codec` then lacks this trait, and may even be fixed.
     if form.traits.has_changing_hashables:
         codec = table.value_codec

@@ -1,6 +1,6 @@
 """Tells whether a value has come back as it went in, where `==` alone cannot.
 
-`foreign` refuses to store a value that fails this test, so an unchanged value must pass even if it
+`opaque` refuses to store a value that fails this test, so an unchanged value must pass even if it
 holds a NaN, or its class has no `__eq__`. `differences` has a stricter comparison, which also says
 what has changed.
 """

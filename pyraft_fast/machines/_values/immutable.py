@@ -1,7 +1,7 @@
 """The classes that only pydantic can store, and whose instances cannot change.
 
 A write encodes each value that it has fetched once more, to see whether it was changed in place.
-Among foreign types, only enums and the classes here are spared that. Having a hash proves nothing:
+Among opaque types, only enums and the classes here are spared that. Having a hash proves nothing:
 a model may be hashed by its id, while its other fields change. Subclasses do not count either,
 since they may add attributes.
 """

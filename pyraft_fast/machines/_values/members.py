@@ -14,7 +14,7 @@ import msgspec
 
 from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.messages import title_of
-from pyraft_fast.machines._values.opaque import foreign_or_none
+from pyraft_fast.machines._values.opaque import opaque_or_none
 from pyraft_fast.machines._values.plain import from_json, plain, to_json
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import Purpose
@@ -29,7 +29,7 @@ class Members(PseudoScalar):
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
         super().__init__(cls, place, is_optional)
-        self._pydantic_codec = foreign_or_none(cls, place)  # pydantic's codec, if it has one
+        self._pydantic_codec = opaque_or_none(cls, place)  # pydantic's codec, if it has one
         self.values: list[Any] = []  # for schemas: in our spelling, which needs no pydantic
         self.names: dict[str, Any] = {}  # an enum's entries of `values`, by name
         self._by_json: dict[str, Any] = {}

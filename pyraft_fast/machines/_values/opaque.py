@@ -1,6 +1,6 @@
 """The codec of types that only pydantic knows, such as `Path`, `HttpUrl` or a custom class.
 
-We cannot see inside such a *foreign* type, so pydantic writes and reads it as a whole. Two of
+We cannot see inside such an *opaque* type, so pydantic writes and reads it as a whole. Two of
 our promises need extra work then. Stored values are read back, to prove them unchanged. And if
 the type has records inside, we search its data for fields of other releases, which pydantic would
 drop. `purpose.unknown_fields` holds those between loading and storing.
@@ -27,7 +27,7 @@ from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.immutable import is_immutable
 from pyraft_fast.machines._values.iterators import listed
 from pyraft_fast.machines._values.messages import title_of
-from pyraft_fast.machines._values.opaque_records import ForeignRecord, find_records
+from pyraft_fast.machines._values.opaque_records import OpaqueRecord, find_records
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import INSPECT, Purpose, UnknownFieldsKeeper
@@ -37,7 +37,7 @@ RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
 Occurrences: TypeAlias = list[tuple[dict[str, Any], Any]]
 
 
-class Foreign(PseudoScalar):
+class Opaque(PseudoScalar):
     """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data.
 
     Its serializer runs at every store, and its validator at every load. Either may change a value,
@@ -81,8 +81,8 @@ class Foreign(PseudoScalar):
         # `Iterable`.
         self._is_iterator = self._is_iterable or (get_origin(cls) or cls) is Generator
 
-    def or_none(self) -> Foreign:
-        return Foreign(self.cls, self.place, True)
+    def or_none(self) -> Opaque:
+        return Opaque(self.cls, self.place, True)
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
@@ -150,7 +150,7 @@ class Foreign(PseudoScalar):
         except (ValidationError, KeyError):  # a validator may expect two old fields together
             return False
 
-    def records_in(self, data: Any, value: Any) -> Iterator[tuple[ForeignRecord, Any, Any]]:
+    def records_in(self, data: Any, value: Any) -> Iterator[tuple[OpaqueRecord, Any, Any]]:
         """The codec, data and object of each record in a value that was read from these data."""
         return find_records(data, self._rewritten(data, value), value, self._has_typed_dicts)
 
@@ -275,10 +275,10 @@ class Foreign(PseudoScalar):
         return validation.validated(self._adapter, data)
 
 
-def foreign_or_none(hint: Any, place: notices.Place) -> Foreign | None:
+def opaque_or_none(hint: Any, place: notices.Place) -> Opaque | None:
     """pydantic's codec for a type, if it is installed and has one."""
     try:
-        return Foreign(hint, place)
+        return Opaque(hint, place)
     except TypeError:
         return None
 

@@ -1,6 +1,6 @@
 """Finds the records, and their unknown fields, in data that pydantic has written.
 
-A type that pydantic stores as a whole (see `foreign`) may hold records for which we have no codecs.
+A type that pydantic stores as a whole (see `opaque`) may hold records for which we have no codecs.
 When it reads them, pydantic silently skips the fields of other releases, which we must keep. To
 find those, we let it write the value again, and compare:
 
@@ -24,7 +24,7 @@ from pyraft_fast.machines._values.plain import from_json
 from pyraft_fast.machines._values.purpose import Purpose
 
 
-class ForeignRecord(RecordCodec):
+class OpaqueRecord(RecordCodec):
     """Acts as the codec of a single instance, so that `UnknownFields` can treat it like others."""
 
     def __init__(self, cls: type, written: dict[str, Any]) -> None:
@@ -41,7 +41,7 @@ class ForeignRecord(RecordCodec):
 
 def find_records(
     data: Any, written: Any, value: Any, has_typed_dicts: bool
-) -> Iterator[tuple[ForeignRecord, Any, Any]]:
+) -> Iterator[tuple[OpaqueRecord, Any, Any]]:
     """Yield the codec, data and object of each record, outermost first.
 
     This walks `data`, `written` and `value` side by side, and stops where their structures differ.
@@ -58,7 +58,7 @@ def find_records(
     if type(data) is dict and type(written) is dict:
         is_record = models.is_model(type(value)) or dataclasses.is_dataclass(value)
         if is_record or (has_typed_dicts and type(value) is dict):
-            yield ForeignRecord(type(value), written), data, value
+            yield OpaqueRecord(type(value), written), data, value
         if is_record:
             names = names_by_alias(type(value))
             children = {alias: getattr(value, name, None) for alias, name in names.items()}

@@ -36,7 +36,7 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.opaque_records import names_by_alias
 from pyraft_fast.machines._values.two_formats import TwoFormats
 
@@ -220,7 +220,7 @@ def field_paths(root: Codec) -> Counter[str]:
     for path, codec, _ in places_in(root):
         if isinstance(codec, RecordCodec):
             found.update(f"{path}.{field.stored_name}" for field, _ in codec.fields)
-        elif isinstance(codec, Foreign):
+        elif isinstance(codec, Opaque):
             # One entry names all fields of a class, so that any change to them shows as a new path.
             found.update(f"{path}{sorted(names_by_alias(cls))}" for cls in codec.classes)
     return found

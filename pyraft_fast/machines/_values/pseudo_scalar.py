@@ -1,6 +1,6 @@
 """The base of the codecs that count as scalars, although msgspec does not know their types.
 
-Unions, keys and indexes do not look inside such a value. There are three subclasses: `Foreign` for
+Unions, keys and indexes do not look inside such a value. There are three subclasses: `Opaque` for
 the types that only pydantic knows, `Members` for enums with unusual values, and `TwoFormats` for
 types such as `Iterable`. They inherit from the codec of `str`, and override its `lower` and `lift`.
 """

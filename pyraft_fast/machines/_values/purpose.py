@@ -96,8 +96,8 @@ LEGACY_STORE: Final = Purpose(*STORE.rules, "legacy")
 LEGACY_STORE_LIMITED: Final = Purpose(*STORE_LIMITED.rules, "legacy")
 
 # A union tries whether one of its alternatives can store a value.
-TRIAL: Final = Purpose(*STORE.rules, "trial")
-LEGACY_TRIAL: Final = Purpose(*LEGACY_STORE.rules, "trial")
+TRY_STORE: Final = Purpose(*STORE.rules, "trial")
+LEGACY_TRY_STORE: Final = Purpose(*LEGACY_STORE.rules, "trial")
 
 KEY: Final = Purpose("key")
 

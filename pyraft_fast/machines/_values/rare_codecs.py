@@ -146,7 +146,7 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
     if isinstance(codec, MapCodec):
         return Counter if isinstance(codec, Counts) else dict
 
-    # The codec of a record or a foreign type has its class in `cls`, and a scalar's in `hint`.
+    # The codec of a record or an opaque type has its class in `cls`, and a scalar's in `hint`.
     cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
     if cls in records.CONSTANT_FACTORIES or (
         models.is_record(cls) and not any(field.is_required for field in records.list_fields(cls))

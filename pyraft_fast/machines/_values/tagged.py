@@ -21,7 +21,7 @@ from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar, TupleCodec
 from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import LEGACY_TRIAL, TRIAL, Purpose
+from pyraft_fast.machines._values.purpose import LEGACY_TRY_STORE, TRY_STORE, Purpose
 
 # A union inside a union is tagged with the name of its Python type, which 3.14 has changed from
 # "UnionType" to "Union". Release 0.8 may have stored either, so we read both.
@@ -80,7 +80,7 @@ class Tagged(Choice):
                     return self._readable[name].lower(value, purpose)
 
         # A trial checks types as strictly as storing does, but logs no losses.
-        name = self._best_name(value, LEGACY_TRIAL if purpose.is_legacy else TRIAL)
+        name = self._best_name(value, LEGACY_TRY_STORE if purpose.is_legacy else TRY_STORE)
         data = self.alternatives[name].lower(value, purpose)
         if purpose.is_shown:
             return data

@@ -38,7 +38,7 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.iterators import drained, listed
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.plain import decode, encode, from_json, plain
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import ANSWER, INNER_ARGUMENT, RETURN, SHOW, Purpose
@@ -69,7 +69,7 @@ class TwoFormats(PseudoScalar):
         cls: Any,
         place: notices.Place,
         exact: Codec,
-        json_codec: Foreign | None,
+        json_codec: Opaque | None,
         is_optional: bool = False,
     ) -> None:
         super().__init__(cls, place, is_optional)
@@ -124,7 +124,7 @@ class TwoFormats(PseudoScalar):
             return EXACT, self._exact.lower(value, purpose)
         return self._lower_for_peer(self.json_codec, value, purpose)
 
-    def _lower_for_peer(self, json_codec: Foreign, value: Any, purpose: Purpose) -> Any:
+    def _lower_for_peer(self, json_codec: Opaque, value: Any, purpose: Purpose) -> Any:
         """Lower an argument or answer: in the JSON format unless that loses something.
 
         To find out, we read each candidate back as the peer would, and lower the result with the
@@ -160,7 +160,7 @@ class TwoFormats(PseudoScalar):
         return candidates.get(repr(arrived), (EXACT, exact))
 
     def _json_candidates(
-        self, json_codec: Foreign, value: Any, exact: Any, purpose: Purpose
+        self, json_codec: Opaque, value: Any, exact: Any, purpose: Purpose
     ) -> Iterator[Any]:
         """Yield the candidates for a value's data in the JSON format."""
         if not self._has_stored:  # pydantic would ignore the stored names
@@ -194,7 +194,7 @@ class TwoFormats(PseudoScalar):
         value = self._exact.lift(data, purpose)
         return OrderedDict(value) if self._origin is OrderedDict else value
 
-    def _lift_json(self, json_codec: Foreign, data: Any, purpose: Purpose) -> Any:
+    def _lift_json(self, json_codec: Opaque, data: Any, purpose: Purpose) -> Any:
         if self.records and purpose.takes_notes:
             # Pretend that a default is missing. The leader rewrites values that lack one in the
             # background, and thereby moves this value to the exact format.

@@ -74,7 +74,7 @@ class ValueType(KeyConversions):
 
         # If no write can change a value in place, a transaction need not encode it again to look
         # for changes. Being frozen is not enough for that: `object.__setattr__` changes a frozen
-        # record, and a foreign class may be mutable although it has a hash.
+        # record, and an opaque class may be mutable although it has a hash.
         may_change = traits.allows_setattr or traits.has_changing_hashables
         self.is_fixed: bool = self.is_frozen and not may_change
 

@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.places import Edge, edges_of, homes_in
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE
@@ -31,7 +31,7 @@ from pyraft_fast.machines._values.records import RecordField
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.two_formats import TwoFormats, is_marked
 
-FOREIGN_PATH: Final = "[...]"  # to any depth in a type that only pydantic knows
+OPAQUE_PATH: Final = "[...]"  # to any depth in a type that only pydantic knows
 Child: TypeAlias = tuple[Edge, Any, Any]  # with its data and its value
 
 
@@ -55,7 +55,7 @@ class Record(NamedTuple):
         """The names of its unknown or extra fields that have one of these paths."""
         # A model with `extra="allow"` (`takes_any_field`) has no unknown fields, since it holds
         # them as extras. So we ask for its undeclared ones. The test of `has_more_than_fields`
-        # excludes a `ForeignRecord`, the codec of a model inside a foreign type. That codec lists
+        # excludes an `OpaqueRecord`, the codec of a model inside an opaque type. That codec lists
         # no fields, so all would seem undeclared.
         names = (
             self.codec.undeclared_in(self.data)
@@ -95,9 +95,9 @@ def _records(
     if isinstance(codec, TwoFormats) and codec.json_codec is not None and not is_marked(data):
         data = codec.for_pydantic(data)
         codec = codec.json_codec
-    if isinstance(codec, Foreign) and codec.has_records and value is not None:
+    if isinstance(codec, Opaque) and codec.has_records and value is not None:
         for record in codec.records_in(data, value):
-            yield Record(path + FOREIGN_PATH, *record)
+            yield Record(path + OPAQUE_PATH, *record)
     if not isinstance(data, dict | list | tuple):
         return
 

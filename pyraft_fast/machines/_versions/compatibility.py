@@ -54,7 +54,7 @@ def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bo
 
 def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution:
     """How a class has changed a field that an entry describes, or has removed."""
-    form = release.shape.value_forms.get(field)
+    form = release.shape.value_types.get(field)
     old = entry.schema.get(field)
     new = release.schema
     # A removed field may have been renamed to another field of the machine. For a field that

@@ -160,7 +160,7 @@ def _with_agreed_defaults(release: Release, entry: CatalogEntry) -> set[str]:
     candidates = set(release.with_generated) - set(release.dropped.values())
     for name in entry.schema.keys() & candidates:
         known = {path.rpartition(".")[2] for path in record_fields("", entry.schema[name])}
-        records = release.description.shape.value_forms[name].traits.records
+        records = release.description.shape.value_types[name].traits.records
         generated = (
             field for record in records for field, _ in record.fields if field.is_generated
         )

@@ -27,7 +27,7 @@ class Description:
     def __init__(self, shape: Shape, is_legacy: bool) -> None:
         self.shape = shape
         self.is_legacy = is_legacy
-        forms = shape.value_forms
+        forms = shape.value_types
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
@@ -43,7 +43,7 @@ class Description:
         same class as `customer`. `removed` has the paths of all removed fields.
         """
         field = field_of_path(path)
-        form = self.shape.value_forms.get(field)
+        form = self.shape.value_types.get(field)
         # A legacy description lists every path of a record, so its paths do not move.
         if form is None or self.is_legacy or path == field or not homes_in(form.codec):
             return [path]
@@ -71,7 +71,7 @@ class Description:
     @cached_property
     def defaults(self) -> dict[str, dict[str, bytes]]:
         """The constant defaults of its records, by field and path."""
-        forms = self.shape.value_forms
+        forms = self.shape.value_types
         return {name: constant_defaults(forms[name]) for name in self.with_defaults}
 
     @cached_property
@@ -79,7 +79,7 @@ class Description:
         """For each string, by field and path: False if its type may rewrite it, like `HttpUrl`."""
         return {
             name: plain_strings_in(form.codec, self.is_legacy)
-            for name, form in self.shape.value_forms.items()
+            for name, form in self.shape.value_types.items()
         }
 
     @cached_property
@@ -109,7 +109,7 @@ class Description:
     @cached_property
     def stores_secrets(self) -> bool:
         """Whether a field at any depth has a type like `SecretStr`, or a name like `password`."""
-        forms = self.shape.value_forms
+        forms = self.shape.value_types
         names = [*map(self.shape.attribute, forms)]
         for form in forms.values():
             names += [field.name for record in form.traits.records for field, _ in record.fields]

@@ -82,7 +82,7 @@ def _inner_paths(transition: Transition, field: str) -> Iterator[Verdict]:
         if path in entry.removed:
             yield Verdict(path, Fate.READ_AGAIN)
         else:
-            stated = release.shape.value_forms[field].traits.stated
+            stated = release.shape.value_types[field].traits.stated
             yield _new(path, described, is_stated_new(last_name(path), stated))
     for path, note in evolution.notes.items():
         fate = _removed(transition, path).fate if path in evolution.removed else Fate.WIDENED

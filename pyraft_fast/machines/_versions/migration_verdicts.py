@@ -121,7 +121,7 @@ def _unconverted(transition: Transition) -> Iterator[Verdict]:
     unclaimed = unclaimed_fields(shape.kind)
     # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
     # means cents in `orders`, it probably does so in `archive` too.
-    forms = shape.value_forms
+    forms = shape.value_types
     converted = {forms[name].classes[0]: name for name in shape.converters if forms[name].classes}
     kept = transition.kept_fields()
     for field in sorted(forms.keys() - transition.migrated):

@@ -286,7 +286,7 @@ def _signature_of(method: Method, version: int, code: int) -> Signature:
 def _classes_by_path(release: Release) -> dict[str, set[type]]:
     """The record classes that a machine stores, by their paths in `catalog.common_spelling`."""
     classes = defaultdict(set)
-    for field, form in release.shape.value_forms.items():
+    for field, form in release.shape.value_types.items():
         start = field + "[]" * (field in release.tables)
         for path, codec, _ in places_in(form.codec):
             if isinstance(codec, RecordCodec):

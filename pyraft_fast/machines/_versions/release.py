@@ -58,7 +58,7 @@ class Release:
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
         self._migrate_version = _version_of_migrate(self.shape.kind)
 
-        forms = self.shape.value_forms
+        forms = self.shape.value_types
         # The fields of records that `drops` names, as in {"users[].phone": "users"}.
         self.dropped = {
             name + "[]" * (name in self.tables) + path: name

@@ -33,7 +33,7 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.places import FieldWalk, edges_of, places_in
 from pyraft_fast.machines._values.rare_codecs import Backlink, Deque
 from pyraft_fast.machines._values.value_type import ValueType
@@ -142,11 +142,11 @@ def _names(info: Any) -> list[str]:
 def plain_strings_in(root: Codec, is_legacy: bool) -> dict[str, bool]:
     """The paths of a type's texts, with False for a class that may rewrite them, like `HttpUrl`.
 
-    A text is any value that is stored as a string. `Foreign` types are those that only pydantic
+    A text is any value that is stored as a string. `Opaque` types are those that only pydantic
     knows. Of these we trust only secrets like `SecretStr`, which keep their string as it is.
     """
     return {
-        path: not isinstance(codec, Foreign) or hasattr(codec.cls, "get_secret_value")
+        path: not isinstance(codec, Opaque) or hasattr(codec.cls, "get_secret_value")
         for path, codec, _ in places_in(root, is_legacy)
         if isinstance(codec, Scalar) and codec.allows(kinds.StrType)
     }

@@ -11,7 +11,7 @@ class Intercepted:
     """Calls `hook(payload, send)` for each entry, until `end`. `send` lets the entry through."""
 
     def __init__(self, node: Any, hook: Callable[[bytes, Callable[[], Any]], Any]) -> None:
-        self._state, self._hook = node.service.shard.state, hook
+        self._state, self._hook = node.service.replica.state, hook
         self._consensus, self._state.consensus = self._state.consensus, self
 
     def __getattr__(self, name: str) -> Any:

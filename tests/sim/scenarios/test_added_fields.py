@@ -171,14 +171,14 @@ def test_a_rollback_uses_the_newer_code_while_a_node_has_it(cluster):
         deploy(cluster, node, PaidHall)
     cluster.run(2)
     assert not any(
-        node.service.shard.agreement.versions.announcer.rollout.others for node in cluster.nodes
+        node.service.replica.agreement.versions.announcer.rollout.others for node in cluster.nodes
     )
     deploy(cluster, cluster.nodes[0], Hall)
     assert cluster.client(cluster.nodes[0]).call("hall.book", "1", "bob") == "PaidHall"
 
 
 def test_a_damaged_outline_is_logged_and_changes_nothing(cluster, caplog):
-    versions = cluster.nodes[0].service.shard.agreement.versions
+    versions = cluster.nodes[0].service.replica.agreement.versions
     assert versions.receive(cluster.nodes[2].nid, packb([KIND, 0, [True, b"damaged"]]))
     assert "invalid outline" in caplog.text
     assert cluster.client(cluster.nodes[0]).call("hall.book", "1", "bob") == "PaidHall"

@@ -162,7 +162,7 @@ def test_calls_that_hang_with_many_arguments_have_only_a_few_children(cluster):
     client = cluster.client(followers[0])
     replies = [client.send("photos.shrink", "hang", at) for at in range(CHILDREN_MAX + 2)]
     assert all(reply.error.startswith("TRYAGAIN") for reply in replies[:-1])
-    trials = [node.service.shard.machines.supervisor.trials for node in followers]
+    trials = [node.service.replica.machines.supervisor.trials for node in followers]
     assert sum(len(each.running) for each in trials) == CHILDREN_MAX
     assert client.call("photos.shrink", "fine") == 1
 
@@ -207,7 +207,7 @@ def test_plain_writes_go_on_through_the_followers_while_a_timer_is_slow(cluster)
     clients[0].call("photos.plan", "fine", 1)
     cluster.pause(leader, which="serving")
     for client in clients * 12:
-        leader.service.shard.link.send_note("", BUSY)  # as its watchdog does
+        leader.service.replica.link.send_note("", BUSY)  # as its watchdog does
         cluster.run(BUSY_SECONDS)
         began = cluster.now
         assert client.call("set", "key", "1") == "OK"
@@ -449,7 +449,7 @@ def test_a_node_knows_the_verdicts_as_soon_as_it_has_restarted(cluster):
         cluster.start(node)
         cluster.run_until(lambda: node.raft is not None and node.raft.leader)
         cluster.run(0.01)
-        assert node.service.shard.machines.supervisor.suspects.guilty_commands()
+        assert node.service.replica.machines.supervisor.suspects.guilty_commands()
         cluster.kill(node)
 
 

@@ -162,7 +162,7 @@ def test_a_late_call_does_not_set_its_session_back(cluster: Cluster) -> None:
     gate.end()
     following = "raft.once", "session", 2, until_ms, "incr", "n"
     assert other.call(*following) == 1
-    cluster.leader().service.shard.machines.driver.resend()
+    cluster.leader().service.replica.machines.driver.resend()
     assert "not known any more" in late.error
     assert other.call(*following) == 1
     assert counts(cluster) == [0, 0, 0]
@@ -178,7 +178,7 @@ def test_a_call_does_not_take_a_number_that_was_used_while_it_ran(cluster: Clust
     cluster.run_until(lambda: held)
     gate.end()
     assert other.call(*envelope, "incrby", "n", 7) == 7
-    cluster.leader().service.shard.machines.driver.resend()
+    cluster.leader().service.replica.machines.driver.resend()
     assert "was another command" in late.error
     assert other.call(*envelope, "incrby", "n", 7) == 7
     assert counts(cluster) == [0, 0, 0]
@@ -187,7 +187,7 @@ def test_a_call_does_not_take_a_number_that_was_used_while_it_ran(cluster: Clust
 def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     """An empty copy of the second batch gets into the log first, as after its caller's timeout."""
     leader, (one, other) = cluster.leader(), cluster.followers()
-    second = other.service.shard
+    second = other.service.replica
     cluster.pause(leader, which="serving")
     answer = one.host[Tickets].take("ann")
     cluster.run(0.01)
@@ -199,7 +199,7 @@ def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
 
     def overtake(payload: bytes, send: Callable[[], Any]) -> None:
         gate.end()
-        leader.service.shard.state.consensus.pass_on(empty)
+        leader.service.replica.state.consensus.pass_on(empty)
         send()
 
     gate = Intercepted(leader, overtake)

@@ -288,7 +288,7 @@ def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
 
 @pytest.mark.long
 def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
-    driver = odd.leader().service.shard.machines.driver
+    driver = odd.leader().service.replica.machines.driver
     result = driver._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], driver._make_failure)
     assert len(result.data) > RECORD_BYTES_MAX
 
@@ -304,7 +304,7 @@ def test_callers_wait_in_one_line_whether_or_not_they_passed_the_log(odd: Cluste
         for _ in range(count):
             send(node, "odd.take")
         odd.run(0.1)
-    first, second = node.service.shard.agreement.dispatch_table.waits.waiters
+    first, second = node.service.replica.agreement.dispatch_table.waits.waiters
     assert first.wait.share == second.wait.share
 
 
@@ -394,7 +394,7 @@ def test_long_results_take_effect_at_once_across_a_change_of_leader(
 
 def test_results_do_not_count_without_all_their_parts(cluster: Cluster) -> None:
     leader = cluster.leader()
-    results = leader.service.shard.log.applier.results
+    results = leader.service.replica.log.applier.results
     head = header(leader.raft.log.read(leader.raft.log.last, leader.raft.log.last + 1, 1)[0].record)
     whole = ResultHeader(b"id", results.state_id, head.term)
     assert results.is_valid(whole, head) and not results.is_valid(whole._replace(parts=1), head)
@@ -409,7 +409,7 @@ def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Clust
     drawn = send(leader, "shop.draw")
     cluster.run(0.1)
     leader.raft.clock_ms = (
-        leader.service.shard.cluster.clocks.now_ms()
+        leader.service.replica.cluster.clocks.now_ms()
     )  # as a read at this moment does
     cluster.resume()
     assert (cluster.wait(renewed), cluster.wait(drawn)[0]) == (1, 1)
@@ -456,7 +456,7 @@ def test_a_follower_takes_over_from_a_leader_whose_serving_process_hangs(cluster
 
 def test_a_follower_takes_over_from_a_leader_that_is_loading(cluster: Cluster) -> None:
     leader, client = cluster.leader(), cluster.client(cluster.follower())
-    leader.service.shard.state.is_loading = True
+    leader.service.replica.state.is_loading = True
     assert client.call("shop.draw")[0] == 1
 
 

@@ -28,7 +28,7 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         cluster.simulation.diverging.struck = cluster.now  # the alarm is expected
         clients = [cluster.client(node) for node in cluster.nodes]
         clients[0].call("counter.add")
-        driver = cluster.leader().service.shard.machines.driver
+        driver = cluster.leader().service.replica.machines.driver
         may_execute, driver._may_execute = driver._may_execute, lambda: False  # as if it were busy
         for client in clients:
             client.send("stamp")
@@ -36,7 +36,7 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         for client in clients:
             client.send("counter.add")
         cluster.run_until(
-            lambda: all(n.service.shard.checks.monitor.is_undecided for n in cluster.nodes)
+            lambda: all(n.service.replica.checks.monitor.is_undecided for n in cluster.nodes)
         )
         driver._may_execute = may_execute
         cluster.run_until(lambda: all(node.info["repairs_uncleared"] for node in cluster.nodes))

@@ -97,7 +97,7 @@ def test_consensus_is_not_restarted_after_a_fatal_error_whose_message_was_lost(c
 def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
     node, client = cluster.follower(), cluster.client()
     node.service.stop_with_all()  # it goes on applying while the others write
-    applier = node.service.shard.log.applier
+    applier = node.service.replica.log.applier
     node.shut_down()
     cluster.run_until(lambda: node.service.state.is_stopping)
     fail_once(applier, "_execute")
@@ -190,7 +190,7 @@ def test_a_leader_proposes_nothing_after_its_pipeline_has_failed(monkeypatch):
 
     with Cluster(machines=[Tickets]) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
-        client, driver = cluster.client(followers[0]), leader.service.shard.machines.driver
+        client, driver = cluster.client(followers[0]), leader.service.replica.machines.driver
         assert client.call("tickets.take") == 1
         errors = stop_slowly(leader)
         monkeypatch.setattr(Execution, "encode", fail)
@@ -205,7 +205,7 @@ def test_a_node_does_not_skip_a_wrapped_write_that_it_cannot_run(cluster, monkey
         return None if name.lower() == "incr" else find(target, name)
 
     node, client = cluster.follower(), cluster.client(cluster.leader())
-    errors, table = stop_slowly(node), node.service.shard.agreement.dispatch_table
+    errors, table = stop_slowly(node), node.service.replica.agreement.dispatch_table
     find, data = table.find_logged, node.host.data
     monkeypatch.setattr(table, "find_logged", find_logged)
     for command in "watch a", "multi", "incr a", "set b 1", "exec":

@@ -41,7 +41,10 @@ def test_a_write_that_rarely_changes_anything_runs_once_per_call(cluster):
 
 
 def test_an_idle_write_skips_the_log_while_it_changes_nothing(cluster):
-    client, applier = cluster.client(cluster.follower()), cluster.leader().service.shard.log.applier
+    client, applier = (
+        cluster.client(cluster.follower()),
+        cluster.leader().service.replica.log.applier,
+    )
     for _ in range(200):
         client.call("raffle.join", "ann")
     index = applier.index

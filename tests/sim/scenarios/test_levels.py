@@ -29,13 +29,13 @@ def test_a_repair_raises_the_level_once_every_node_has_reported_its_release() ->
 
     with Cluster(prepare=prepare) as cluster:
         leader, (odd, other) = cluster.leader(), cluster.followers()
-        versions, client = leader.service.shard.agreement.versions, cluster.client(leader)
+        versions, client = leader.service.replica.agreement.versions, cluster.client(leader)
         cluster.run(1.0)
         assert leader.info["level"] == LEVEL_MIN
         cluster.simulation.diverging.struck = cluster.now  # so the alarm is not a false one
         odd_ones.add(odd.nid)
         with pytest.MonkeyPatch.context() as patch:  # as if the leader had only just started
-            patch.setattr(other.service.shard.agreement.versions, "announce", lambda: None)
+            patch.setattr(other.service.replica.agreement.versions, "announce", lambda: None)
             del versions.announcer.peers._received[other.nid]
             client.call("stamp")
             cluster.run_until(lambda: leader.host.store.databases.repairs.count)

@@ -43,14 +43,14 @@ def cluster() -> Iterator[Cluster]:
 
 def requests(node: Node) -> int:
     """How often the serving process has asked consensus for a read index."""
-    return node.service.shard.paths.read_queue._contexts
+    return node.service.replica.paths.read_queue._contexts
 
 
 def holding(cluster: Cluster, node: Node) -> Client:
     """Read at `node` until it holds a loan."""
     client = cluster.client(node)
     client.call("get", "k")
-    cluster.run_until(node.service.shard.paths.read_queue.is_leased, what=f"{node} holds a loan")
+    cluster.run_until(node.service.replica.paths.read_queue.is_leased, what=f"{node} holds a loan")
     return client
 
 
@@ -301,7 +301,7 @@ def test_all_nodes_agree_on_when_a_key_expires(cluster: Cluster) -> None:
         cluster.run(0.005)
     assert seen == sorted(seen, reverse=True)
     assert (seen[0], seen[-1]) == (4, 0)
-    assert all(node.service.shard.paths.read_queue.is_leased() for node in followers)
+    assert all(node.service.replica.paths.read_queue.is_leased() for node in followers)
 
 
 def test_a_holder_shows_no_key_that_the_leader_saw_expire(cluster: Cluster) -> None:

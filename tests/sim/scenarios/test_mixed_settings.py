@@ -31,7 +31,7 @@ def leader_has_the_longer_timeout() -> None:
         cluster.client(slow).call("set", "k", "old")
         cluster.run(0.1)
         assert cluster.client(slow).call("get", "k") == "old"
-        assert slow.service.shard.paths.read_queue.is_leased()
+        assert slow.service.replica.paths.read_queue.is_leased()
         cluster.cut(slow)
         overwrite_behind(cluster, slow)
 

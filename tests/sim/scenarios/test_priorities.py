@@ -47,7 +47,7 @@ def make_preferred_leader(cluster: Cluster) -> Node:
 
 def fill(cluster: Cluster, node: Node) -> Node:
     configure(cluster, node, "maxmemory", 1)
-    cluster.run_until(lambda: node.service.shard.memory.limit.fill.is_full)
+    cluster.run_until(lambda: node.service.replica.memory.limit.fill.is_full)
     return node
 
 
@@ -172,7 +172,9 @@ def test_the_leader_hears_at_once_that_a_node_is_full(cluster: Cluster) -> None:
     leader, node = cluster.leader(), cluster.follower()
     for limit in (1, 0, 1):
         configure(cluster, node, "maxmemory", limit)
-        cluster.run_until(lambda limit=limit: node.service.shard.memory.limit.fill.is_full == limit)
+        cluster.run_until(
+            lambda limit=limit: node.service.replica.memory.limit.fill.is_full == limit
+        )
         cluster.run(0.02)
         assert leader.raft.fitness[node.nid].takes_writes != limit
 
@@ -223,7 +225,7 @@ def test_a_node_far_above_a_small_limit_is_not_given_the_lead(cluster: Cluster) 
     leader, node = cluster.leader(), cluster.follower()
     configure(cluster, node, "maxmemory-policy", "allkeys-random")
     configure(cluster, node, "maxmemory", 1)
-    cluster.run_until(lambda: node.service.shard.memory.limit.fill.permille)
+    cluster.run_until(lambda: node.service.replica.memory.limit.fill.permille)
     configure(cluster, node, "raft-priority", 10)
     assert_stays(cluster, leader)
 

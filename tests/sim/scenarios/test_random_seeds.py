@@ -59,7 +59,7 @@ def test_the_seed_comes_with_the_level_and_each_leader_renews_it(monkeypatch):
 @pytest.mark.parametrize("index", [7, 7_000_000, 2**32 - 1])
 def test_no_two_commands_share_their_numbers_at_any_age_of_the_log(index):
     with testing.Cluster(nodes=1) as cluster:
-        applier, drawn = cluster.leader.shard.log.applier, []
+        applier, drawn = cluster.leader.replica.log.applier, []
         before, applier.applying = applier.index, True
         for later in (0, 1, 2**20):
             applier.index = index + later

@@ -64,7 +64,7 @@ def a_follower_writes_while_a_holder_is_cut_off() -> None:
         reader.call("get", "k")
         writer.call("raft", "transfer", leader.nid)
         cluster.run(0.4)
-        assert holder.service.shard.paths.read_queue.is_leased()
+        assert holder.service.replica.paths.read_queue.is_leased()
         cluster.cut(holder)
         writer.call("set", "k", "new")
         require(reader.send("get", "k").error, "no stale read under a loan")
@@ -137,9 +137,9 @@ def a_former_leader_computes_by_a_clock_that_is_ahead() -> None:
     with Cluster(machines=[Door]) as cluster:
         node = cluster.follower()
         assert cluster.request(node, "door.take", "ann", 1)
-        driver = node.service.shard.machines.driver
+        driver = node.service.replica.machines.driver
         clock = driver._log_time_ms
-        node.service.shard.paths.pipeline.leadership_changed(True)
+        node.service.replica.paths.pipeline.leadership_changed(True)
         driver._log_time_ms = lambda: clock() + 1000
         taken = node.host.request_async("door.take", "bob", 10)
         cluster.run(0.02)

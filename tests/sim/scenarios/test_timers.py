@@ -82,7 +82,9 @@ def test_a_timer_whose_result_stalls_each_leader_for_seconds_gets_through() -> N
         cluster.run(40)
         assert len(stalled) == 3
         assert len(lateness(cluster)) == 1
-        assert not any(node.service.shard.machines.takeover.is_wary for node in cluster.running())
+        assert not any(
+            node.service.replica.machines.leader_watch.is_wary for node in cluster.running()
+        )
 
 
 @pytest.mark.parametrize("seed", sample(1, range(3)))

@@ -101,7 +101,7 @@ def test_an_exception_reads_as_its_author_wrote_it(call: Call, how: str) -> None
 
 
 def test_only_foreign_exceptions_count_as_failures(node: Node, caplog: Any) -> None:
-    failures = node.engine.thread.service.shard.agreement.dispatch_table.failures
+    failures = node.engine.thread.service.replica.agreement.dispatch_table.failures
     failures.clear()
     caught(node.sync[Raiser].change, "own")
     assert not failures and "failed" not in caplog.text

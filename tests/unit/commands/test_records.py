@@ -5,7 +5,7 @@ import random
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.data.records import RECORD, Record, dump_record
+from pyraft_fast._commands.data.records import RECORD, TypedValue, dump_record
 from pyraft_fast._commands.handlers.calls import HandlerRun
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._native._entry import packb
@@ -73,7 +73,7 @@ def test_an_older_log_replays_with_flat_records():
     assert call(node, "lpop list") == ["cents", 250, "paid", 0, "rate", "2"]
     assert call(node, "lrem list 0 raw") == 0
     assert copy_by_payload(node, INVOICE) == {"cents": "250", "paid": "0", "rate": "2.0"}
-    words = ["restore", "key", "0", text(dump_record(Record(INVOICE, {})))]
+    words = ["restore", "key", "0", text(dump_record(TypedValue(INVOICE, {})))]
     assert str(node.ask(*words)) == "Bad data format"
     assert SPECS["restore"].level_for(words) == rules.TYPED_RECORDS
 
@@ -102,7 +102,7 @@ def test_redis_gets_the_flat_form_of_a_record(node, redis_client):
 @pytest.mark.parametrize("make", [list, RedisList, RedisSet, dict.fromkeys])
 def test_a_large_record_is_imported_in_pieces(node, make):
     value = make(range(2 * thresholds.import_piece_words + 1))
-    commands = [piece[0] for piece in pieces.pieces_of("key", (RECORD, Record(value, {})))]
+    commands = [piece[0] for piece in pieces.pieces_of("key", (RECORD, TypedValue(value, {})))]
     for name, key, ttl_ms, payload, option in commands:
         node.run(name, key, str(ttl_ms), text(payload), option)
     assert len(commands) > 2 and node.data["key"] == value
@@ -114,7 +114,9 @@ def test_a_damaged_typed_part_is_refused_or_can_be_stored(node):
     """The checksum is made to fit, so the damage reaches the decoder. Whatever RESTORE accepts must
     come back unchanged from a snapshot."""
     rng, refused = random.Random(1), 0
-    sound = dump_record(Record({"a": (1, RedisSet([2])), 3: [None]}, {"a": 2**45}))[:-FOOTER_BYTES]
+    sound = dump_record(TypedValue({"a": (1, RedisSet([2])), 3: [None]}, {"a": 2**45}))[
+        :-FOOTER_BYTES
+    ]
     for _ in range(3000):
         damaged = bytearray(sound)
         for _ in range(rng.randint(1, 2)):

@@ -1,6 +1,6 @@
 """The parts of the serving process that face consensus: its real drain and child object.
 
-`Server` is the product's Shard without clients. It compares records instead of applying them, and
+`Server` is the product's Replica without clients. It compares records instead of applying them, and
 makes up its batches. Loading a snapshot takes a random number of turns.
 """
 
@@ -22,11 +22,11 @@ from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.replica import turn
 from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._server.replica.subsystem import Context
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from tests.sim.loop import HandLoop
 from tests.unit.ipc.played import OTHER, OWN, Cluster, Files, Session, idle
 
@@ -213,7 +213,7 @@ def made_of(kind: type, **parts: Any) -> Any:
     return subsystem
 
 
-class Server(Shard):
+class Server(Replica):
     """A serving process without clients."""
 
     def __init__(
@@ -277,7 +277,7 @@ class Server(Shard):
         quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
         quiet.running_digest = SimpleNamespace(every=0, needs_monitor=False)
         quiet.fail = self._fail
-        self.state = ShardState(quiet)
+        self.state = ReplicaState(quiet)
         self.state.started.set(True)
         self.link = Link(loop, spawn, self.state, idle)  # no request times out
         self.link.restarts = SimpleNamespace(ended=self._again)

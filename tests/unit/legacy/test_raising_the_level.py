@@ -51,7 +51,7 @@ def test_the_pipeline_waits_for_a_level_that_the_sender_has_seen_first(tmp_path:
     log.fault = lambda start, number: "drop"
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
-        driver = service(node).shard.machines.driver
+        driver = service(node).replica.machines.driver
         node.in_loop(
             lambda: driver.batch_arrived(BatchToExecute(78, log.starts, 1, 1, 1, batch.take()))
         )

@@ -72,7 +72,7 @@ class InterleavedNode:
         self.node.engine.thread.service = self.service
         if rng.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
-                self.service.shard.agreement.dispatch_table.find(name).noop_score = 48  # type: ignore[union-attr]
+                self.service.replica.agreement.dispatch_table.find(name).noop_score = 48  # type: ignore[union-attr]
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind("")  # the kernel picks an abstract address
         self.listener.listen(64)
@@ -121,7 +121,7 @@ class InterleavedNode:
         if (
             self.service.ports is None
             or len(self.clients) > 4
-            or self.service.shard.state.is_stopping
+            or self.service.replica.state.is_stopping
         ):
             return
         client = Client(self.address)
@@ -138,7 +138,7 @@ class InterleavedNode:
             ops = [self.op() for _ in range(self.rng.choice([1, 1, 2, 5]))]
             if client.is_local:  # it may read old data, but none older than the node has applied
                 for op in ops:
-                    op.low = self.log.model.states[self.service.shard.log.applier.index].place
+                    op.low = self.log.model.states[self.service.replica.log.applier.index].place
             client.send(ops, together=self.rng.random() < 0.2)
 
     def leave(self) -> None:
@@ -158,7 +158,7 @@ class InterleavedNode:
 
         def submit() -> None:
             self.service.call(Call(list(op.words), 0, future))
-            self.service.shard.flush_replies()
+            self.service.replica.flush_replies()
 
         self.loop.call_soon(submit)
 
@@ -173,7 +173,7 @@ class InterleavedNode:
         op.progress_at = self.progress_at
 
     def _watch_progress(self, before: object) -> None:
-        applier = self.service.shard.log.applier
+        applier = self.service.replica.log.applier
         applied = applier.sessions.copy().get(applier.incarnation)
         if applied != before:
             self.progress_at = self.loop.now
@@ -183,9 +183,9 @@ class InterleavedNode:
         future = Once((name,))
         self.asked.append(future)
         if name == "checkpoint":
-            self.service.shard.log.saving.want(future, None)
+            self.service.replica.log.saving.want(future, None)
         else:
-            self.service.shard.link.ask(future, ConsensusRequest(name, ["promote", "2", ""]))
+            self.service.replica.link.ask(future, ConsensusRequest(name, ["promote", "2", ""]))
 
     def other_node(self) -> None:
         """Clients of another node write. Their replies are not visible here."""
@@ -197,7 +197,9 @@ class InterleavedNode:
     @property
     def may_die(self) -> bool:
         """Whether the consensus process is alive, and the node would restart it if it died."""
-        recent = [at for at in self.service.shard.link.restarts._deaths if self.loop.now - at <= 10]
+        recent = [
+            at for at in self.service.replica.link.restarts._deaths if self.loop.now - at <= 10
+        ]
         return not self.consensus.dead and len(recent) < DEATHS_MAX
 
     def die(self) -> None:

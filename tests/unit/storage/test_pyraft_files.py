@@ -90,7 +90,7 @@ def test_nothing_is_executed(tmp_path, monkeypatch, text):
 
 
 def test_size_is_bounded(tmp_path, monkeypatch):
-    monkeypatch.setattr(pyraft_files, "LEGACY_BYTES_MAX", 10)
+    monkeypatch.setattr(pyraft_files, "PYRAFT_FILE_BYTES_MAX", 10)
     with pytest.raises(StorageError, match="more than"):
         pyraft_files.read(write(tmp_path, "{'a': 'bbbbbbbbbbb'}"))
 

@@ -1,4 +1,4 @@
-"""A test cluster runs real shards, without their threads, files and endless timers."""
+"""A test cluster runs real replicas, without their threads, files and endless timers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, RaftException, Table, write
-from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.testing import Cluster
 
@@ -62,8 +62,8 @@ def test_nodes_restart_after_a_variable_of_a_handler_has_changed(
 def test_periodic_work_runs_once_however_much_time_passes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    runs: list[Shard] = []
-    monkeypatch.setattr(Shard, "second_passed", lambda self, peers: runs.append(self))
+    runs: list[Replica] = []
+    monkeypatch.setattr(Replica, "second_passed", lambda self, peers: runs.append(self))
     cluster[Desk].put("a", 86_400)
     cluster.pass_time(365 * 86_400)
     assert len(runs) == 3

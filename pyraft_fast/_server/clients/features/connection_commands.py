@@ -542,15 +542,15 @@ def client_consistency(connection: Connection, words: Words) -> str:
         _read_at(connection, read_queue.default)
         return OK
     try:
-        _read_at(connection, read_queue.level(parse_level(":".join(words[2:]))))
+        _read_at(connection, read_queue.mode_for(parse_level(":".join(words[2:]))))
     except ConfigError as error:
         raise CommandError(str(error)) from None
     return OK
 
 
-def _read_at(connection: Connection, level: ReadMode) -> None:
-    connection.read_mode = level
-    connection.caller.reads_locally = level is connection.front.read_queue.local
+def _read_at(connection: Connection, read_level: ReadMode) -> None:
+    connection.read_mode = read_level
+    connection.caller.reads_locally = read_level is connection.front.read_queue.local
 
 
 def client_help(connection: Connection, words: Words) -> Reply:

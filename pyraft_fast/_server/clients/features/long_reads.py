@@ -14,7 +14,7 @@ from pyraft_fast._store.words import Words
 from pyraft_fast.future import Future
 
 
-def in_steps(command: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundCommand:
+def in_steps(command: BoundCommand, read_level: ReadMode, calls: CallQueue) -> BoundCommand:
     """Wrap the read `command`, so that its handler may return a future.
 
     A connection cannot wait for a future among its pipelined reads. So the wrapper is neither a
@@ -32,7 +32,7 @@ def in_steps(command: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundC
 
     def begin(node: object, words: Words) -> Future:
         call = Call(words, command.target, Future(words))
-        call.read_mode = level
+        call.read_mode = read_level
         calls.resume(call, command.as_read(read))  # the gate has admitted it once already
         return call.future
 

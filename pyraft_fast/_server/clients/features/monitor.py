@@ -210,7 +210,7 @@ def show(connection: Connection, words: list[str]) -> None:
         _show(connection.front, connection.target, connection.info.peer, decode_raw(words))
 
 
-def show_worker_call(front: Front, target: int, words: Words) -> None:
+def show_process_call(front: Front, target: int, words: Words) -> None:
     """Send the command of a web server's worker to all monitors, without a RAFT.ONCE envelope."""
     # A positive target names no database, and is shown as database 0.
     _show(front, min(target, 0), WORKER, unwrapped(words))
@@ -227,7 +227,7 @@ def show_own_call(front: Front, words: Words) -> None:
         return
     # The ZooKeeper port serves its clients by calling a machine. Those calls may hold passwords.
     if not unwrapped(words)[0].startswith("zookeeper."):
-        show_worker_call(front, 0, words)
+        show_process_call(front, 0, words)
 
 
 def _show(front: Front, target: int, peer: str, words: Words) -> None:

@@ -22,7 +22,7 @@ A `Wait` has the `keys`, the timeout in `seconds`, and the answer on a timeout (
 `room` counts the callers that a key can satisfy. `words` replaces the command for later attempts,
 and `revise` adapts it to the data before each one.
 
-`Waits.begin` makes a `Waiter`, and `_try` starts each attempt. The shard applies every entry
+`Waits.begin` makes a `Waiter`, and `_try` starts each attempt. The replica applies every entry
 between `start_tracking` and `stop_tracking`, and passes the changed keys to `touched`, which starts
 further attempts. A wait stops in one of three ways:
 

@@ -27,13 +27,13 @@ cdef class DirectReads:
     cdef bint _must_repeat
     cdef public unsigned long thread
 
-    @cython.locals(level=ReadMode, read=DirectRead)
+    @cython.locals(read_level=ReadMode, read=DirectRead)
     cpdef run(self, words, wanted)
     cdef DirectRead _find(self, name)
-    cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
+    cdef bint _admits(self, ReadMode read_level, DirectRead read, words) except -1
     @cython.locals(
         command=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, gives_way=bint
     )
-    cdef _read(self, ReadMode level, DirectRead read, words)
+    cdef _read(self, ReadMode read_level, DirectRead read, words)
     cdef _perform(self, BoundCommand command, words)
-    cdef _count(self, ReadMode level, BoundCommand command, words, long long took_ns)
+    cdef _count(self, ReadMode read_level, BoundCommand command, words, long long took_ns)

@@ -28,7 +28,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.dispatch.table import DispatchTable
-from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._store.copies import handed_out
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
@@ -60,7 +60,7 @@ class DirectRead:
 class DirectReads:
     """The reads of one node that run in their callers' threads. Any thread may use it."""
 
-    def __init__(self, front: Front, dispatch_table: DispatchTable, state: ShardState) -> None:
+    def __init__(self, front: Front, dispatch_table: DispatchTable, state: ReplicaState) -> None:
         self._dispatch_table = dispatch_table
         self._state = state
         self._front = front
@@ -87,10 +87,10 @@ class DirectReads:
         Returns a completed future, or None if the caller must use the serving thread instead.
         """
         queue = self._queue
-        level: ReadMode = queue.default if wanted is None else queue.level(wanted)
+        read_level: ReadMode = queue.default if wanted is None else queue.mode_for(wanted)
         # A level without `is_current` always needs a round. The locks are reentrant, so it takes
         # `thread` to keep a signal handler from starting a direct read inside another.
-        if level.is_current is None or not self._is_possible or self.thread:
+        if read_level.is_current is None or not self._is_possible or self.thread:
             return None
         read = self._find(words[0])
         if read is None:
@@ -113,7 +113,11 @@ class DirectReads:
                 return None
             try:
                 self.thread = get_ident()
-                return self._read(level, read, words) if self._admits(level, read, words) else None
+                return (
+                    self._read(read_level, read, words)
+                    if self._admits(read_level, read, words)
+                    else None
+                )
             finally:
                 self.thread = 0
                 data_lock.release()
@@ -135,8 +139,10 @@ class DirectReads:
         they are not, the command is refused. The outer read may have been the sender, so we discard
         its result too, and it runs again in the serving thread.
         """
-        level: ReadMode = self._queue.default if wanted is None else self._queue.level(wanted)
-        if level.is_current is not None and level.is_current():
+        read_level: ReadMode = (
+            self._queue.default if wanted is None else self._queue.mode_for(wanted)
+        )
+        if read_level.is_current is not None and read_level.is_current():
             return True
         self._must_repeat = True
         return False
@@ -160,7 +166,7 @@ class DirectReads:
         }
         self._table_version = version
 
-    def _admits(self, level: ReadMode, read: DirectRead, words: Words) -> bool:
+    def _admits(self, read_level: ReadMode, read: DirectRead, words: Words) -> bool:
         """Whether the data may be read now, and are as current as the level requires."""
         state = self._state
         if (
@@ -180,11 +186,11 @@ class DirectReads:
         if gate.router is not None or gate.admit(self._caller, read.command, words) is not None:
             return False
         try:
-            return bool(level.is_current is not None and level.is_current())
+            return bool(read_level.is_current is not None and read_level.is_current())
         except InvariantError:  # the ring has just been closed
             return False
 
-    def _read(self, level: ReadMode, read: DirectRead, words: Words) -> Future | None:
+    def _read(self, read_level: ReadMode, read: DirectRead, words: Words) -> Future | None:
         """Run a read under both locks. Returns None if the serving thread has to repeat it."""
         queue = self._queue
         command = read.command
@@ -199,7 +205,7 @@ class DirectReads:
             return None
 
         ended_ns = queue.steady_ns()
-        self._count(level, command, words, ended_ns - began_ns)
+        self._count(read_level, command, words, ended_ns - began_ns)
         command.stats.missed += value is None
         if ended_ns - began_ns > SLOW_NS:
             read.fines += SLOW_FINE
@@ -239,8 +245,10 @@ class DirectReads:
             return isinstance(error, SystemExit)
         return False
 
-    def _count(self, level: ReadMode, command: BoundCommand, words: Words, took_ns: int) -> None:
-        level.at_once.count += 1  # the number of reads at this level
+    def _count(
+        self, read_level: ReadMode, command: BoundCommand, words: Words, took_ns: int
+    ) -> None:
+        read_level.at_once.count += 1  # the number of reads at this level
         command.stats.calls += 1
         command.stats.times.add(took_ns, 1)
         self._front.stats.commands += 1

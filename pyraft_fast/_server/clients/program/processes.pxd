@@ -5,15 +5,15 @@ from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.dispatch.requester cimport Requester
 
 
-cdef class WorkerCall(Call):
-    cdef WorkerConnection worker
+cdef class ProcessCall(Call):
+    cdef ProcessConnection worker
     cdef object number
     cdef bint is_typed
 
     cpdef answer(self, value)
 
 
-cdef class WorkerConnection(Requester):
+cdef class ProcessConnection(Requester):
     cdef Front _front
     cdef object _submit, _settle, _admits, _transport, _reader
     cdef dict _calls
@@ -21,8 +21,8 @@ cdef class WorkerConnection(Requester):
     cdef readonly int fd
 
     cdef _receive(self, bytes data)
-    @cython.locals(call=WorkerCall)
+    @cython.locals(call=ProcessCall)
     cdef _take(self, list message)
-    cpdef reply(self, WorkerCall call, value)
-    cdef bytes _encode(self, WorkerCall call, value)
+    cpdef reply(self, ProcessCall call, value)
+    cdef bytes _encode(self, ProcessCall call, value)
     cpdef proceed(self)

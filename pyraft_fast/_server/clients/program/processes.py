@@ -37,7 +37,7 @@ from pyraft_fast._calling.process_frames import (
 from pyraft_fast._commands.envelope import wrap
 from pyraft_fast._ipc.loop import soon
 from pyraft_fast._native._resp import encode
-from pyraft_fast._server.clients.features.monitor import show_worker_call
+from pyraft_fast._server.clients.features.monitor import show_process_call
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.program.calls import Call, late_answer
 from pyraft_fast._server.dispatch.requester import Requester
@@ -57,7 +57,7 @@ from pyraft_fast.protocol.replies import as_bypass
 from pyraft_fast.read_level import parse_level
 
 NO_FUTURE: Final = Future()  # a shared placeholder, which is never completed
-_level_of = lru_cache(maxsize=64)(parse_level)
+_read_level_of = lru_cache(maxsize=64)(parse_level)
 
 
 class RemoteInterest(Future):
@@ -77,11 +77,11 @@ class RemoteInterest(Future):
             self._pause_changed()
 
 
-class WorkerCall(Call):
+class ProcessCall(Call):
     """A call from a worker. Most need no future of their own, so `interest` makes one on demand."""
 
     def __init__(
-        self, worker: WorkerConnection, number: int, words: list[Any], target: int
+        self, worker: ProcessConnection, number: int, words: list[Any], target: int
     ) -> None:
         Call.__init__(self, words, target, NO_FUTURE)
         self.worker = worker
@@ -115,7 +115,7 @@ class WorkerCall(Call):
         self.worker.reply_from_any_thread(self, value)
 
 
-class WorkerConnection(Requester):
+class ProcessConnection(Requester):
     """The asyncio protocol of one worker's socket. It sends a turn's answers in one frame.
 
     `submit` runs a call, `settle` flushes the answers that are ready, and `admits` checks who is at
@@ -136,7 +136,7 @@ class WorkerConnection(Requester):
         self._admits = admits
         self._transport: Transport | None = None
         self._reader = FrameReader(unpack_requests)
-        self._calls: dict[int, WorkerCall] = {}
+        self._calls: dict[int, ProcessCall] = {}
         self._replies: list[bytes] = []
         self.fd = -1
 
@@ -196,13 +196,13 @@ class WorkerConnection(Requester):
 
         # `option` is the read level for a machine's call, and the target for any other command.
         _, _, envelope, words, option = message
-        call = WorkerCall(self, number, [], 0)
+        call = ProcessCall(self, number, [], 0)
         self._calls[number] = call
         if kind == CALL:
             call.is_typed = True
             words = read_call(words)
             if option is not None:
-                call.read_mode = self._front.read_queue.level(_level_of(option))
+                call.read_mode = self._front.read_queue.mode_for(_read_level_of(option))
         else:
             call.target = option
             try:
@@ -213,12 +213,12 @@ class WorkerConnection(Requester):
 
         call.words = wrap(envelope, words) if envelope else words
         if self._front.monitors:
-            show_worker_call(self._front, call.target, words)
+            show_process_call(self._front, call.target, words)
         self._submit(call)
 
     # Answers
 
-    def reply(self, call: WorkerCall, value: object) -> None:
+    def reply(self, call: ProcessCall, value: object) -> None:
         """Send an answer at the end of this turn."""
         del self._calls[call.number]
         if self._transport is None:
@@ -228,10 +228,10 @@ class WorkerConnection(Requester):
             self.wake(self._front.proposer.senders_to_flush)
             self._front.flush_soon()
 
-    def reply_from_any_thread(self, call: WorkerCall, value: object) -> None:
+    def reply_from_any_thread(self, call: ProcessCall, value: object) -> None:
         soon(self._front.loop, self.reply, call, value)
 
-    def _encode(self, call: WorkerCall, value: object) -> bytes:
+    def _encode(self, call: ProcessCall, value: object) -> bytes:
         """Build the message for an answer. A value that cannot be packed is sent in RESP."""
         if type(value) is PackedAnswer and call.is_typed:
             return answer_message(call.number, value)

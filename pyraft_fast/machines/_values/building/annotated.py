@@ -38,7 +38,7 @@ def build_annotated(
 
     make = partial(builder.build, hint)
     if metadata:
-        codec = builder.or_foreign(constraints.annotate(hint, metadata), make)
+        codec = builder.or_opaque(constraints.annotate(hint, metadata), make)
     else:
         codec = make()
     if not builder.context.has_checks:

@@ -16,7 +16,7 @@ from pyraft_fast.machines._values.codecs import Checked, Codec, RecordCodec
 from pyraft_fast.machines._values.constraints import Check
 from pyraft_fast.machines._values.hints import Resolved, Scope, resolve
 from pyraft_fast.machines._values.model_codecs import Model
-from pyraft_fast.machines._values.opaque import Foreign, foreign_or_none
+from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.rare_codecs import Backlink
 from pyraft_fast.machines._values.tagged import UNION, Tagged, respelled
@@ -87,28 +87,28 @@ class Builder:
 
     # Falling back to pydantic
 
-    def or_foreign(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+    def or_opaque(self, hint: Any, make: Callable[[], Codec]) -> Codec:
         """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
         try:
             codec = make()
         except TypeError:
             with contextlib.suppress(TypeError):
-                return Foreign(hint, self.context.place)
+                return Opaque(hint, self.context.place)
             raise
 
         # Release 0.6 does not know `Self`, so for a type that contains a record with `Self`, it
         # took the fallback above. Stored data may therefore have pydantic's format, and we must
-        # read both. Foreign types inside it, and those with two formats, take care of that
+        # read both. Opaque types inside it, and those with two formats, take care of that
         # themselves.
         if self.records_with_self and not self.records_with_self.isdisjoint(
             _outside_pseudo_scalars(codec.bare)
         ):
             with contextlib.suppress(TypeError):
-                return self.two_formats(hint, codec, Foreign(hint, self.context.place))
+                return self.two_formats(hint, codec, Opaque(hint, self.context.place))
         return codec
 
-    def or_foreign_on_any_error(self, hint: Any, make: Callable[[], Codec]) -> Codec:
-        """Like `or_foreign`, for a type that release 0.8 left to pydantic as a whole.
+    def or_opaque_on_any_error(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+        """Like `or_opaque`, for a type that release 0.8 left to pydantic as a whole.
 
         A program that ran on that release must still start, so every kind of refusal falls back,
         even if we now find a mistake inside the type.
@@ -118,9 +118,9 @@ class Builder:
             return make()
         except (TypeError, NameError, ValueError):
             self.record_codecs = known  # without those that are half built
-            if (foreign := foreign_or_none(hint, self.context.place)) is None:
+            if (opaque := opaque_or_none(hint, self.context.place)) is None:
                 raise
-            return foreign
+            return opaque
 
     # `_legacy` overrides these methods and the two codec classes, to act like an earlier release.
 
@@ -132,7 +132,7 @@ class Builder:
         self.differs_at_level_8 |= resolved.was_text or resolved.was_generic_alias
         return resolved
 
-    def two_formats(self, hint: Any, exact: Codec, json_codec: Foreign | None) -> Codec:
+    def two_formats(self, hint: Any, exact: Codec, json_codec: Opaque | None) -> Codec:
         """The codec of a type whose data may also have pydantic's format."""
         self.differs_at_level_8 = True
         codec_class = Object if hint is object else TwoFormats

@@ -49,10 +49,10 @@ def build_record(builder: Builder, hint: Any, cls: Any) -> Codec:
     with builder.within(has_checks=has_checks, self_type=hint, outer_classes=outer_classes):
         if key not in builder.record_codecs:
             make = partial(_new_record, builder, hint, cls)
-            # A model's serializers may write a field whose class we refuse. `or_foreign` then
+            # A model's serializers may write a field whose class we refuse. `or_opaque` then
             # leaves the whole model to pydantic.
             may_write = models.is_model(cls) and models.has_serializers(cls)
-            builder.record_codecs[key] = builder.or_foreign(hint, make) if may_write else make()
+            builder.record_codecs[key] = builder.or_opaque(hint, make) if may_write else make()
         # We make records without `__init__`, where attrs would run its validators. So we run them
         # whenever limits are checked.
         return builder.checked(builder.record_codecs[key], constraints.attrs_check(cls))
@@ -62,7 +62,7 @@ def build_self(builder: Builder) -> Codec:
     """The codec of `Self`."""
     codec = builder.build(builder.context.self_type)
     # Release 0.6 does not know `Self`, so it may have left a model with this record to pydantic.
-    # This note lets `or_foreign` read pydantic's format too.
+    # This note lets `or_opaque` read pydantic's format too.
     builder.records_with_self.add(codec.bare)
     return codec
 

@@ -29,7 +29,7 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.hints import UNIONS, Resolved, is_same_type
 from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.opaque import Foreign, foreign_or_none
+from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
 from pyraft_fast.machines._values.rare_codecs import (
     Backlink,
     CheckedDeque,
@@ -67,7 +67,7 @@ class TreeBuilder(Builder):
         enclosing = (*self.context.annotations, OpenAnnotation(resolved, links))
         with self.within(scope=resolved.scope, annotations=enclosing):
             if resolved.was_text:  # release 0.8 passes a quoted name to pydantic, unresolved
-                codec = self.or_foreign_on_any_error(hint, partial(self._build, resolved.hint))
+                codec = self.or_opaque_on_any_error(hint, partial(self._build, resolved.hint))
             else:
                 codec = self._build(resolved.hint)
 
@@ -158,13 +158,13 @@ class TreeBuilder(Builder):
     # Scalars, and the types that pydantic stores or has stored
 
     def build_other(self, hint: Any) -> Codec:
-        """The codec of a scalar, of a type with two formats, or else of a foreign type."""
+        """The codec of a scalar, of a type with two formats, or else of an opaque type."""
         origin = get_origin(hint) or hint
         if origin in (*ITERABLES, OrderedDict, object):
-            return self.or_foreign_on_any_error(
+            return self.or_opaque_on_any_error(
                 hint, partial(self._container_in_two_formats, hint, origin)
             )
-        return self.or_foreign(hint, partial(self._scalar, hint, origin))
+        return self.or_opaque(hint, partial(self._scalar, hint, origin))
 
     def _scalar(self, hint: Any, origin: Any) -> Codec:
         """A scalar, or else an enum or a `Literal` whose values msgspec refuses."""
@@ -191,7 +191,7 @@ class TreeBuilder(Builder):
                 exact = Anything()
             else:
                 exact = ItemsCodec(list, self.build(args[0]))
-        return self.two_formats(hint, exact, foreign_or_none(hint, self.context.place))
+        return self.two_formats(hint, exact, opaque_or_none(hint, self.context.place))
 
     def _pydantic_class(self, hint: Any, standard: Any) -> Codec:
         """The codec of a class with its own pydantic schema.
@@ -199,7 +199,7 @@ class TreeBuilder(Builder):
         Some only validate a `standard` type, as `EmailStr` does `str`, and are stored as that.
         """
         if standard is None:
-            return Foreign(hint, self.context.place)
+            return Opaque(hint, self.context.place)
         codec = Scalar(standard)
         codec.is_unknown_to_msgspec = True  # msgspec knows `standard`, but not the declared class
         # Only arguments go through validators, since a validator need not accept its own result.

@@ -122,14 +122,14 @@ def _tagged(
 def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     """One codec for the alternatives of a union. Raises TypeError if they look alike.
 
-    Inner unions are flattened, and all scalars become one, which msgspec tells apart. A foreign
+    Inner unions are flattened, and all scalars become one, which msgspec tells apart. An opaque
     type counts as a scalar whose data we do not know, so None is the only other one it allows.
     """
     flat: list[Codec] = []
     for codec in given:
         flat += codec.members if isinstance(codec, Choice) else [codec]
 
-    # `PseudoScalar` derives from `Scalar`, so foreign types are among these, with `str` in their
+    # `PseudoScalar` derives from `Scalar`, so opaque types are among these, with `str` in their
     # `hint`.
     scalars = [member for member in flat if isinstance(member, Scalar)]
     members: list[Codec] = [member for member in flat if member not in scalars]
@@ -137,14 +137,14 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     if Any in hints:  # it covers all other alternatives
         return scalars[hints.index(Any)]
 
-    foreign = [member for member in flat if isinstance(member, PseudoScalar)]
-    if foreign:
+    opaque = [member for member in flat if isinstance(member, PseudoScalar)]
+    if opaque:
         scalar_count = sum(hint is not type(None) for hint in hints)
-        # A foreign type that is written as a string can still be told from arrays and maps.
-        if scalar_count > 1 or (members and not foreign[0].is_string):
+        # An opaque type that is written as a string can still be told from arrays and maps.
+        if scalar_count > 1 or (members and not opaque[0].is_string):
             raise TypeError("pydantic's data cannot be told from the other alternatives")
         # After that test, a second hint can only be None.
-        members.append(foreign[0].or_none() if len(hints) > 1 else foreign[0])
+        members.append(opaque[0].or_none() if len(hints) > 1 else opaque[0])
     elif hints:
         members.append(Scalar(reduce(operator.or_, hints)))
         members[-1].is_unknown_to_msgspec = any(scalar.is_unknown_to_msgspec for scalar in scalars)

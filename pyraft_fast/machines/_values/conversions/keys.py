@@ -90,7 +90,7 @@ class KeyConversions(AnswerConversions):
         Items are stored under `name`, which keeps the program's spelling. A table's `Spellings`
         uses the canonical name to find an item that is stored under another spelling.
         """
-        # This marks a foreign type whose text may depend on the version of Python or a library, as
+        # This marks an opaque type whose text may depend on the version of Python or a library, as
         # an IPv6 address's does. pydantic writes that text, so we cannot normalize it.
         if self.traits.has_changing_text:
             return self.name(key)

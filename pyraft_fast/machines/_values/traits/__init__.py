@@ -38,7 +38,7 @@ class Traits(MutabilityTraits, KeyTraits, StorageTraits, WordTraits, AnswerTrait
         self.dropped: set[str] = set()
 
         # Release 0.9 makes a mistake in each of these cases. It misses changes to a hashable
-        # foreign value, writes a key's set of sets in hash order, stores a record without its
+        # opaque value, writes a key's set of sets in hash order, stores a record without its
         # fields if they have no codecs, and may confuse the classes in a union such as
         # `list[Payment] | list[Refund]`. All nodes must store the same bytes, so below level 10 we
         # repeat these mistakes, with `_legacy.machines.level9_codecs`.

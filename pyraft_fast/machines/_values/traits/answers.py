@@ -17,7 +17,7 @@ from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.traits.contents import TypeContents, has_own_tags
 
@@ -67,6 +67,6 @@ def _may_hide_bools(codec: PseudoScalar) -> bool:
     """Whether a codec's data may have a True, which it could not restore if it were sent as 1."""
     if isinstance(codec, Members):
         return any(isinstance(data, bool | list | dict) for data in codec.values)
-    # A mutable foreign type may hold any JSON. We assume that a hashable one, like `Path`, has no
+    # A mutable opaque type may hold any JSON. We assume that a hashable one, like `Path`, has no
     # bools. A `TwoFormats` type is judged by the codecs inside it.
-    return isinstance(codec, Foreign) and codec.is_mutable
+    return isinstance(codec, Opaque) and codec.is_mutable

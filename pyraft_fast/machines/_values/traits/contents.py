@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 
 
@@ -21,7 +21,7 @@ class TypeContents:
         self.fields = [field for record in self.records for field, _ in record.fields]
         self.scalars = [codec for codec in self.codecs if isinstance(codec, Scalar)]
         self.pseudo_scalars = [codec for codec in self.codecs if isinstance(codec, PseudoScalar)]
-        self.foreign = [codec for codec in self.codecs if isinstance(codec, Foreign)]
+        self.opaque = [codec for codec in self.codecs if isinstance(codec, Opaque)]
 
         self._describe_scalars()
         self._describe_records()
@@ -41,9 +41,9 @@ class TypeContents:
         # An open model has `extra="allow"`, and so accepts undeclared fields.
         self.has_open_models = any(record.takes_any_field for record in self.records)
 
-        # These also cover the records inside foreign types, which have no codecs.
-        foreign_classes = {cls for codec in self.foreign for cls in codec.classes}
-        self.all_classes = {*self.classes, *foreign_classes}
+        # These also cover the records inside opaque types, which have no codecs.
+        opaque_classes = {cls for codec in self.opaque for cls in codec.classes}
+        self.all_classes = {*self.classes, *opaque_classes}
         self.has_records = bool(self.all_classes)
 
         # For `subject: Annotated[str, Stored(name="title")]`, this maps "title" to "subject".
@@ -58,7 +58,7 @@ def holds_secret(codec: Codec) -> bool:
 
 
 def _is_secret(codec: Codec) -> bool:
-    return isinstance(codec, Foreign) and hasattr(codec.cls, "get_secret_value")
+    return isinstance(codec, Opaque) and hasattr(codec.cls, "get_secret_value")
 
 
 def has_own_tags(codec: Codec) -> bool:

@@ -23,11 +23,11 @@ from msgspec import inspect as msgspec_types
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.codecs.maps import needs_null_escape
 from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
-# These foreign types have the same text in every version of Python and pydantic.
+# These opaque types have the same text in every version of Python and pydantic.
 FIXED_TEXTS: Final = (str, int, PurePath, IPv4Address, IPv4Network)
 VARIOUSLY_SPELLED: Final = {
     msgspec_types.DateTimeType,
@@ -48,7 +48,7 @@ class KeyTraits(TypeContents):
         self.has_spellings = bool(self.scalar_types & VARIOUSLY_SPELLED) or ignores_fields
 
         self.has_sets = any(map(_is_set, self.codecs))
-        self.has_changing_text = any(map(_has_changing_text, self.foreign))
+        self.has_changing_text = any(map(_has_changing_text, self.opaque))
         self.has_unsortable_sets = any(map(_is_unsortable_set, self.codecs))
         has_alike_members = any(map(_has_alike_members, self.codecs))
         self.has_mixed_scalars = has_alike_members or any(map(_is_mixed, self.scalars))
@@ -59,7 +59,7 @@ def _is_set(codec: Codec) -> bool:
     return isinstance(codec, ItemsCodec) and codec.cls in (set, frozenset)
 
 
-def _has_changing_text(codec: Foreign) -> bool:
+def _has_changing_text(codec: Opaque) -> bool:
     """Whether another Python or library may write the same value differently, as for IPv6."""
     return not (isinstance(codec.cls, type) and issubclass(codec.cls, FIXED_TEXTS))
 

@@ -9,8 +9,8 @@ compares that list afterwards, which works only for classes whose insides it kno
     tuple[int, date], Path          none                      (it cannot change)
     list[int], a dataclass          is_mutable                comparing objects, or encoding
     a frozen dataclass              allows_setattr            comparing objects, or encoding
-    a foreign class without a hash  is_mutable and is_opaque  encoding
-    a foreign class with a hash     has_changing_hashables    encoding
+    an opaque class without a hash  is_mutable and is_opaque  encoding
+    an opaque class with a hash     has_changing_hashables    encoding
 
 The last row excludes the classes that `immutable` lists, such as `Path`.
 """
@@ -33,14 +33,14 @@ class MutabilityTraits(TypeContents):
         self.allows_setattr = any(map(_allows_setattr, self.classes))
         self.is_opaque = any(codec.is_mutable for codec in self.pseudo_scalars)
 
-        # A hash makes a foreign class usable as a key, so it does not count as `is_mutable`. But it
+        # A hash makes an opaque class usable as a key, so it does not count as `is_mutable`. But it
         # may be hashed by its id, while its other attributes change.
-        self.has_changing_hashables = any(codec.is_mutable_hashable for codec in self.foreign)
+        self.has_changing_hashables = any(codec.is_mutable_hashable for codec in self.opaque)
 
         # A loop that compares objects need not look inside these, or inside the standard scalars.
         # The list is valid only without `has_changing_hashables`.
         absence_markers = UnsetType, type(missing())  # msgspec's UNSET and pydantic's MISSING
-        hashable_classes = [codec.cls for codec in self.foreign if not codec.is_mutable]
+        hashable_classes = [codec.cls for codec in self.opaque if not codec.is_mutable]
         self.immutable_classes = (*absence_markers, *hashable_classes)
 
 

@@ -208,7 +208,7 @@ class Project:
 
 
 def after_drops(kind: Any, path: str, data: Any) -> Any:
-    form = shape_of(machine({"t": dict[str, kind]}, drops=[path])).value_forms["t"]
+    form = shape_of(machine({"t": dict[str, kind]}, drops=[path])).value_types["t"]
     return decode(without_dropped(form, encode(data)))
 
 
@@ -245,7 +245,7 @@ def test_drops_tells_two_fields_apart_in_classes_that_contain_each_other() -> No
 
 @pytest.mark.parametrize("kind", [Project, Project | Task])
 def test_drops_takes_the_paths_that_the_schema_has(kind: Any) -> None:
-    form = shape_of(machine({"t": dict[str, kind]})).value_forms["t"]
+    form = shape_of(machine({"t": dict[str, kind]})).value_types["t"]
     comment = Comment([Comment([])])
     project = Project([Task(comment, [Task(comment, [])])])
     records = records_in(form.codec, decode(form.keep(project, None)), project)

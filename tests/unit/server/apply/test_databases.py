@@ -61,7 +61,7 @@ def state(node: FakeNode) -> Any:
     return [
         *node.store.dump_items(),
         node.store.now_ms,
-        service(node).shard.checks.monitor.running_digest.all,
+        service(node).replica.checks.monitor.running_digest.all,
     ]
 
 
@@ -90,7 +90,7 @@ def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
     for name, snapshot in (("b", (path, index)), ("c", ("", 0))):
         log.snapshot_path, log.snapshot_index = snapshot
         with running(tmp_path / name, log, digests="all") as node:
-            eventually(lambda: service(node).shard.log.applier.index == len(log.records))
+            eventually(lambda: service(node).replica.log.applier.index == len(log.records))
             assert node.in_loop(lambda: state(node)) == wanted_state
 
 
@@ -205,7 +205,7 @@ def test_reads_that_one_node_runs_make_no_difference(
         assert [client.line.read_response() for _ in both] == ["OK", ["a"]]
         wanted = node.in_loop(lambda: state(node))
     with running(tmp_path / "b", log, digests="all") as node:
-        eventually(lambda: service(node).shard.log.applier.index == len(log.records))
+        eventually(lambda: service(node).replica.log.applier.index == len(log.records))
         assert node.in_loop(lambda: state(node)) == wanted
 
 

@@ -126,7 +126,7 @@ def test_a_refusal_is_for_what_waits_and_not_for_later_reads(tmp_path: Path, rea
         assert service is not None
 
         def load(is_loading: bool) -> None:
-            service.shard.state.is_loading = service.front.gate.loading = is_loading
+            service.replica.state.is_loading = service.front.gate.loading = is_loading
 
         node.in_loop(lambda: load(True))
         call = node.in_loop(lambda: node.engine.calls.submit(("get", "key")))

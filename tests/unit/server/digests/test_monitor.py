@@ -19,7 +19,7 @@ from tests.unit.server.fake_peers import of_three, receive
 
 def twin(node: FakeNode, wrong: bool = False) -> DigestReport:
     """The report that a peer would send. With `wrong`, that peer has different data."""
-    monitor = service(node).shard.checks.monitor
+    monitor = service(node).replica.checks.monitor
     running_digest = monitor.running_digest
     every = running_digest.all
     assert every is not None
@@ -42,7 +42,7 @@ def test_in_mode_all_an_answer_waits_for_the_majority(tmp_path: Path) -> None:
         client.socket.settimeout(10)
         receive(node, "2", node.in_loop(lambda: twin(node)))
         assert client.socket.recv(100) == b"+OK\r\n"
-        assert service(node).shard.checks.monitor.info()["digests_agreed"] == 2
+        assert service(node).replica.checks.monitor.info()["digests_agreed"] == 2
 
 
 def test_an_answer_that_nobody_confirms_never_leaves(tmp_path: Path) -> None:
@@ -75,7 +75,7 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
         eventually(lambda: node.data.get("number") == "1")
         wrong = node.in_loop(lambda: twin(node, wrong=True))
         index = wrong.index
-        details = service(node).shard.checks.monitor.running_digest.details(index)
+        details = service(node).replica.checks.monitor.running_digest.details(index)
         receive(node, "2", wrong)
         receive(node, "2", DigestReply(index, index, wrong.pairs, [*details.digests[:-1], 5]))
         receive(node, "3", wrong)
@@ -112,13 +112,13 @@ def test_the_first_difference_is_found_although_a_later_one_shows_first(tmp_path
         node.in_loop(node.consensus().pump)
         eventually(lambda: node.data.get("key") == "4")
         receive(node, "2", node.in_loop(lambda: twin(node, wrong=True)))
-        known = service(node).shard.checks.monitor.running_digest.between(1, 6, 10)
+        known = service(node).replica.checks.monitor.running_digest.between(1, 6, 10)
         theirs = [(index, digest if index < 4 else 5) for index, digest in known]
         receive(node, "2", DigestReply(1, 6, theirs, []))
         asked = {decode(note) for nid, note in node.log.notes if nid == "2"}
         assert asked == {DigestRequest(1, 6), DigestRequest(4, 4)}
         receive(node, "2", DigestReply(4, 4, [(4, 5)], [7]))
-        search = service(node).shard.checks.monitor.search
+        search = service(node).replica.checks.monitor.search
         assert search.describe([]) == "in entry 4, 'set' had a different result"
 
 

@@ -158,7 +158,7 @@ def replay(folder: Path, log: FakeLog, **settings: Any) -> tuple[str, str]:
     """Returns why the node stopped, and its warnings about outcomes."""
     with started(folder, log, **settings) as node:
         eventually(
-            lambda: node.failures or service(node).shard.log.applier.index == len(log.records)
+            lambda: node.failures or service(node).replica.log.applier.index == len(log.records)
         )
         failure = node.in_loop(lambda: node.failures[0][0] if node.failures else "")
         return failure, "\n".join(line for line in node.lines if "outcome" in line)
@@ -272,7 +272,7 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
             patch.setattr(strings, "integer", broken)
         with started(tmp_path, log) as node, node.client() as client:
             client.ask("RAFT.UPGRADE", "INCRBY number 5")
-            node.in_loop(lambda: service(node).shard.second_passed([]))
+            node.in_loop(lambda: service(node).replica.second_passed([]))
     if not fails_first:
         monkeypatch.setattr(strings, "integer", broken)
     assert "has another outcome" in replay(tmp_path, log)[0]
@@ -285,8 +285,8 @@ def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
     with started(tmp_path, log) as node:
         eventually(lambda: "h" in node.data)
         assert node.store.level == 3
-        node.in_loop(lambda: service(node).shard.second_passed([]))
-        assert service(node).shard.checks.monitor.running_digest.sampled == Sum(0, 0)
+        node.in_loop(lambda: service(node).replica.second_passed([]))
+        assert service(node).replica.checks.monitor.running_digest.sampled == Sum(0, 0)
     assert not list(tmp_path.glob("*.outcomes*"))
 
 
@@ -332,7 +332,7 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
 
 
 def report_of(node: FakeNode, wrong: int = 0) -> DigestReport:
-    running_digest = service(node).shard.checks.monitor.running_digest
+    running_digest = service(node).replica.checks.monitor.running_digest
     return DigestReport(
         SAMPLED, running_digest.index, Sum(0, running_digest.sampled.total ^ wrong), None, []
     )

@@ -140,14 +140,14 @@ def test_only_the_requester_changes_the_order_of_its_commands():
 
 
 def test_clients_and_the_program_both_wait_out_a_short_load(node):
-    shard, front = service(node).shard, service(node).front
+    replica, front = service(node).replica, service(node).front
     with node.client() as client:
         client.ask("ping")
-        shard.paths.reader.gate.loading, shard.paths.reader.gate.clock = True, lambda: 1.0
+        replica.paths.reader.gate.loading, replica.paths.reader.gate.clock = True, lambda: 1.0
         client.send("incr client")
         future = node.engine.calls.submit(["incr", "program"])
         eventually(lambda: front.held and front.calls.held)
-        node.in_loop(shard.cluster.availability.update_loading)
+        node.in_loop(replica.cluster.availability.update_loading)
         assert (client.reply(), future.get(30)) == (1, 1)
 
 

@@ -125,7 +125,7 @@ def test_the_log_runs_nothing_but_writes_either(node: FakeNode, command: str) ->
     """Other nodes must be safe from whatever one node lets into the log."""
     words = ["raft.once", "s", "1", str(node.log.time_ms + 1), *command.split()]
     node.in_loop(lambda: (node.log.append_commands(words), node.consensus().pump()))
-    eventually(lambda: service(node).shard.log.applier.index == len(node.log.records))
+    eventually(lambda: service(node).replica.log.applier.index == len(node.log.records))
     assert node.store.databases.enter(once.SESSIONS).data == {}
     assert not node.failures
 
@@ -135,7 +135,7 @@ def test_nothing_happens_before_the_log_knows_all_nodes(tmp_path: Path) -> None:
     log = first_level_log()
     log.append_commands(["raft.once", "s", "1", str(log.time_ms + 1), "set", "k", "v"])
     with running(tmp_path, log) as node:
-        eventually(lambda: service(node).shard.log.applier.index == len(log.records))
+        eventually(lambda: service(node).replica.log.applier.index == len(log.records))
         assert node.data == {}
 
 
@@ -248,7 +248,7 @@ def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -
 
     def state(node: FakeNode) -> Any:
         items = [item for item in node.store.dump_items() if "answer" not in str(item[2])]
-        return [items, node.store.now_ms, service(node).shard.checks.monitor.running_digest.all]
+        return [items, node.store.now_ms, service(node).replica.checks.monitor.running_digest.all]
 
     with start("a") as node:
         node.worker.handler["own"] = [do_own, "we", 1, 1]
@@ -267,7 +267,7 @@ def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -
         other.worker.handler["own"] = [do_own, "we", 1, 1]
         other.engine.start()
         try:
-            eventually(lambda n=other: service(n).shard.log.applier.index == len(log.records))
+            eventually(lambda n=other: service(n).replica.log.applier.index == len(log.records))
             assert other.in_loop(lambda n=other: state(n)) == wanted
             if name == "b":
                 assert Writer(other).line.ask(line) == first

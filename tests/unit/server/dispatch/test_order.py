@@ -112,7 +112,7 @@ def test_small_answers_of_writes_keep_nobody_waiting(tmp_path: Path) -> None:
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert client.reply() == "0"
-        assert service(node).shard.agreement.dispatch_table.failures == {}
+        assert service(node).replica.agreement.dispatch_table.failures == {}
 
 
 def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
@@ -153,7 +153,7 @@ def test_a_read_behind_a_younger_write_is_answered(
         time.sleep(0.1)
         client.send("SET k 1")
         eventually(
-            lambda: node.in_loop(lambda: service(node).shard.paths.proposer.serial)
+            lambda: node.in_loop(lambda: service(node).replica.paths.proposer.serial)
         )  # the batch is closed
         client.send("GET k")
         assert older.reply().startswith("-CLUSTERDOWN")
@@ -171,7 +171,7 @@ def test_reads_wait_until_data_is_complete(tmp_path: Path) -> None:
         eventually(lambda: log.kept)
         client.send("GET k")
         eventually(
-            lambda: node.in_loop(lambda: service(node).shard.paths.read_queue.idle and log.reads)
+            lambda: node.in_loop(lambda: service(node).replica.paths.read_queue.idle and log.reads)
         )
         patient = service(node).loop.time() + 60  # so that blocked reads do not time out
         node.in_loop(lambda: service(node).front.reader.begin_load(patient))

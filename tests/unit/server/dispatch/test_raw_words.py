@@ -18,7 +18,7 @@ def parsed_set() -> list[Any]:
 
 def test_a_handler_that_has_just_replaced_a_built_in_command_gets_str(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
-        rows: Any = service(node).shard.agreement.dispatch_table
+        rows: Any = service(node).replica.agreement.dispatch_table
         words = parsed_set()
         rows.value_filter.apply(words)
         assert has_raw(words)

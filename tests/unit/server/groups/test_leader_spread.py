@@ -27,7 +27,7 @@ def test_group_1_moves_to_the_second_voter_if_that_is_among_the_best(
     moves: list[str] = []
     agent: Any = Agent.__new__(Agent)
     agent._voters, agent._hand_over_at = [*"123"], 1.0
-    agent.replica = SimpleNamespace(
+    agent.local_node = SimpleNamespace(
         leader="1",
         is_leading=True,
         members=lambda: members,

@@ -19,33 +19,35 @@ UPDATE = ListingUpdate("token", LOST, raft_cluster=7)
 
 def started(*reports: Report | Exception) -> tuple[MagicMock, Gossip]:
     """A node of group 0 whose polls of group 1 will get these reports."""
-    replica = MagicMock(log=AsyncMock())
-    replica.router.topology = Topology()
-    replica.router.topology.follow(State(0, "first", Directory(1, {1: Listing("token", SURVIVOR)})))
-    return replica, Gossip(replica, Mock(call=AsyncMock(side_effect=reports)))
+    local_node = MagicMock(log=AsyncMock())
+    local_node.router.topology = Topology()
+    local_node.router.topology.follow(
+        State(0, "first", Directory(1, {1: Listing("token", SURVIVOR)}))
+    )
+    return local_node, Gossip(local_node, Mock(call=AsyncMock(side_effect=reports)))
 
 
 def test_the_old_members_are_listed_only_after_a_restart() -> None:
-    replica, gossip = started(RECOVERED)
-    request = GroupRequest(replica, Mock(), gossip, "token")
+    local_node, gossip = started(RECOVERED)
+    request = GroupRequest(local_node, Mock(), gossip, "token")
     with pytest.raises(CommandError, match="has replaced"):
         asyncio.run(request.do_update(1, UPDATE))
 
-    replica.router.topology.lost.add(1)
+    local_node.router.topology.lost.add(1)
     with pytest.raises(CommandError, match="restart the nodes of the other groups"):
         asyncio.run(request.do_update(1, UPDATE))
 
-    replica, gossip = started(ClusterDown("the survivor has stopped"))
-    asyncio.run(GroupRequest(replica, Mock(), gossip, "token").do_update(1, UPDATE))
-    replica.log.assert_awaited_once_with("register", 1, Listing("token", LOST), False)
+    local_node, gossip = started(ClusterDown("the survivor has stopped"))
+    asyncio.run(GroupRequest(local_node, Mock(), gossip, "token").do_update(1, UPDATE))
+    local_node.log.assert_awaited_once_with("register", 1, Listing("token", LOST), False)
 
 
 def test_a_report_of_the_old_members_does_not_change_the_map() -> None:
-    replica, gossip = started(RECOVERED, OLD)
+    local_node, gossip = started(RECOVERED, OLD)
     asyncio.run(gossip.poll(1))
     with pytest.raises(ClusterDown, match="has replaced"):
         asyncio.run(gossip.poll(1))
-    assert replica.router.topology.reports[1].members == SURVIVOR
+    assert local_node.router.topology.reports[1].members == SURVIVOR
 
 
 def test_updates_are_understood_by_and_from_earlier_releases() -> None:

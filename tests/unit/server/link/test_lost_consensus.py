@@ -66,11 +66,11 @@ def test_a_gap_is_closed_by_sending_again_in_order(tmp_path: Path) -> None:
         futures = []
         for number in range(1, 9):
             sent = node.in_loop(
-                lambda: node.engine.thread.service.shard.paths.proposer._next_number
+                lambda: node.engine.thread.service.replica.paths.proposer._next_number
             )
             futures.append(node.engine.calls.submit(["APPEND", "k", str(number)]))
             while (
-                node.in_loop(lambda: node.engine.thread.service.shard.paths.proposer._next_number)
+                node.in_loop(lambda: node.engine.thread.service.replica.paths.proposer._next_number)
                 == sent
             ):
                 continue
@@ -203,7 +203,7 @@ def test_many_deaths_in_a_row_stop_the_node(tmp_path: Path) -> None:
         node.fail = fail  # type: ignore[method-assign]
         while not failed.is_set():
             node.in_loop(
-                lambda: node.engine.thread.service.shard.link.process and node.consensus().die()
+                lambda: node.engine.thread.service.replica.link.process and node.consensus().die()
             )
         ((text, status),) = node.failures
         assert "5 times" in text
@@ -223,7 +223,7 @@ def test_entries_of_an_earlier_session_are_applied_and_answer_nobody(tmp_path: P
     log.append(batch.take(), 1, start=0, batch=1)
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("INCR n") == 2
-        sessions: Any = node.engine.thread.service.shard
+        sessions: Any = node.engine.thread.service.replica
         assert sessions.applier.sessions.copy() == {INCARNATION: (1, 1)}
 
 
@@ -238,7 +238,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         writer = threading.Thread(target=client.send, args=["INCR n"] * 20_000)
         writer.start()
-        while not node.engine.thread.service.shard.paths.proposer.flow.is_full:
+        while not node.engine.thread.service.replica.paths.proposer.flow.is_full:
             node.in_loop(lambda: None)
         assert other.ask("PING") == "PONG"
         assert len(log.proposals) == 2
@@ -294,7 +294,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
         assert sum(future.done() for future in futures) == 50
         assert all(isinstance(future.value, TryAgain) for future in futures[50:])
         log.answer_reads = True
-        node.in_loop(service(node).shard.paths.read_queue.ask_again)
+        node.in_loop(service(node).replica.paths.read_queue.ask_again)
         assert [future.get(10) for future in futures[:50]] == [None] * 50
         assert node.request_async("get", "n").get(10) is None
         assert service(node).front.calls.count == 0
@@ -304,7 +304,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
 def test_an_exception_in_a_callback_stops_the_node_before_it_proposes_again(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("SET a 1") == "OK"
-        proposed, proposer = len(node.log.proposals), service(node).shard.paths.proposer
+        proposed, proposer = len(node.log.proposals), service(node).replica.paths.proposer
         proposer._has_space = lambda batch: 1 / 0
         client.send("SET a 2")
         assert client.ended()

@@ -19,18 +19,18 @@ def test_earlier_copies_of_batches_in_flight_cause_no_new_ones(tmp_path: Path) -
     payload = batch.take()
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
-        shard, sent = service(node).shard, []
+        replica, sent = service(node).replica, []
         node.consensus().pass_on = lambda *batches: sent.extend(batches)
 
         def send_and_skip() -> None:
             for number in numbers:
-                shard.machines.driver.batch_arrived(BatchToExecute(78, 1, number, 1, 1, payload))
+                replica.machines.driver.batch_arrived(BatchToExecute(78, 1, number, 1, 1, payload))
             while len(sent) < len(numbers):
-                shard.machines.driver.run()
+                replica.machines.driver.run()
             for number in numbers:
                 head = SimpleNamespace(incarnation=78, start=1, batch=number, time_ms=0)
-                shard.machines.driver.entry_skipped(head, None)
-                shard.machines.driver.run()
+                replica.machines.driver.entry_skipped(head, None)
+                replica.machines.driver.run()
 
         node.in_loop(send_and_skip)
         assert [entry.batch for entry in sent] == [*numbers]
@@ -41,21 +41,21 @@ def test_writes_do_not_join_an_entry_that_the_pipeline_has_sent_since(tmp_path: 
     batch.add(["set", "key", "value"], 0)
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
-        shard, consensus, added = service(node).shard, node.consensus(), []
+        replica, consensus, added = service(node).replica, node.consensus(), []
         consensus.propose = lambda *batch: True  # it has room, and consensus has yet to take it
         consensus.add = spy(lambda *_: True, added)
 
         def write() -> None:
             service(node).call(Call(["incr", "n"], 0, Future()))
-            shard.paths.proposer.end_turn()
+            replica.paths.proposer.end_turn()
 
         def write_around_the_pipeline() -> None:
             write()
             write()
             assert len(added) == 1
-            own = shard.log.applier.incarnation, shard.paths.proposer.start
-            shard.machines.driver.batch_arrived(BatchToExecute(*own, 99, 1, 1, batch.take()))
-            shard.machines.driver.run()
+            own = replica.log.applier.incarnation, replica.paths.proposer.start
+            replica.machines.driver.batch_arrived(BatchToExecute(*own, 99, 1, 1, batch.take()))
+            replica.machines.driver.run()
             write()
             assert len(added) == 1
 

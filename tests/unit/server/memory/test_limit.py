@@ -129,8 +129,8 @@ def test_keys_are_evicted_until_memory_is_free_and_hot_ones_stay(
         hot = [f"GET k{at}" for at in range(100)]
         eventually(lambda: usage() < 0.97 * 40 * MIB)
         for first in range(3000, 6000, 500):
-            now = node.in_loop(lambda: service(node).shard.memory.limit.uses.now)
-            eventually(lambda now=now: service(node).shard.memory.limit.uses.now > now)
+            now = node.in_loop(lambda: service(node).replica.memory.limit.uses.now)
+            eventually(lambda now=now: service(node).replica.memory.limit.uses.now > now)
             client.ask(*hot)
             lines = [f"SET k{at} v" for at in range(first, first + 500)]
             assert client.ask(*lines) == ["OK"] * 500, "nothing is refused"
@@ -237,7 +237,7 @@ def test_the_leader_counts_for_all_and_a_fuller_node_for_the_leader(
         )
         log.append(b"", 0, kind=0)
         node.in_loop(node.consensus().pump)
-        eventually(lambda: service(node).shard.role.role == "leader")
+        eventually(lambda: service(node).replica.role.role == "leader")
         assert len(node.store.data) == 1001, "there is room here"
         tell(MemoryStatus(False, 1000))
         eventually(lambda: len(node.store.data) < 960)

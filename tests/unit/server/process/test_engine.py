@@ -120,7 +120,7 @@ def test_checkpoint_writes_what_is_applied(tmp_path: Path) -> None:
         meta = read_meta(path)
         assert meta.index == len(log.records) == node.engine.status.snapshot_index
         assert meta.cluster == 9
-        assert meta.sessions == node.engine.thread.service.shard.log.applier.sessions.copy()
+        assert meta.sessions == node.engine.thread.service.replica.log.applier.sessions.copy()
         assert {item.key: item.deadline_ms for item in read_items(path)} == {
             "k": log.time_ms + 100_000,
             "list": None,
@@ -153,7 +153,7 @@ def test_by_default_a_snapshot_also_waits_for_a_log_that_is_worth_it(
     monkeypatch.setattr(policy, "LOG_BYTES_MIN", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask(*["INCR n"] * 60)
-        writer = node.engine.thread.service.shard.log.saving.writer
+        writer = node.engine.thread.service.replica.log.saving.writer
         assert not writer.busy and log.snapshots == []
         client.ask(*["SET k " + 40_000 * "x"] * 3)
         eventually(lambda: log.snapshots)
@@ -177,7 +177,7 @@ def test_large_values_are_loaded_in_as_many_slices(tmp_path: Path) -> None:
             node.engine.calls.submit(["SET", f"k{number}", 100_000 * "x"]).get(5)
         client.ask(*[f"SET s{number} x" for number in range(100)])
         path = node.engine.requests.checkpoint().get(20)
-        applier = node.engine.thread.service.shard.log.applier
+        applier = node.engine.thread.service.replica.log.applier
         steps = node.in_loop(lambda: len(list(applier.load(path))))
         assert steps == 6, "one for each large value, and one for all small ones"
         assert client.ask("STRLEN k4", "GET s99") == [100_000, "x"]
@@ -190,7 +190,7 @@ def test_a_few_large_values_make_a_log_long_enough(
     monkeypatch.setattr(policy, "LOG_BYTES_MAX", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k " + 40_000 * "x")
-        assert not node.engine.thread.service.shard.log.saving.writer.busy and log.snapshots == []
+        assert not node.engine.thread.service.replica.log.saving.writer.busy and log.snapshots == []
         client.ask(*["SET k " + 40_000 * "x"] * 2)
         eventually(lambda: log.snapshots)
 
@@ -218,7 +218,7 @@ def test_a_snapshot_that_failed_is_due_again(
         node.in_loop(lambda: node.data.update({"odd one": {1, 2, 3}}))  # no handler may do that
         for _ in range(30):
             node.engine.calls.submit(["INCR", "n"]).get(5)
-        writer = node.engine.thread.service.shard.log.saving.writer
+        writer = node.engine.thread.service.replica.log.saving.writer
         eventually(lambda: writer.failures)
         node.engine.calls.submit(["DEL", "odd one"]).get(5)
         eventually(lambda: not writer.busy)
@@ -299,7 +299,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v")
-        serving = service(node).shard
+        serving = service(node).replica
         copy = str(tmp_path / "copy.dat")
         futures = [Future() for _ in range(50)]
         timers: list[Any] = []
@@ -328,7 +328,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
 def test_callers_that_await_the_next_snapshot_fail_when_the_node_stops(tmp_path: Path) -> None:
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        serving = service(node).shard
+        serving = service(node).replica
         futures = [Future() for _ in range(3)]
 
         def ask_and_stop() -> None:

@@ -86,7 +86,7 @@ def test_a_stopping_node_without_a_leader_refuses_at_once(tmp_path: Path) -> Non
         client.ask("PING")
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("SET k 1", "GET k")
-        eventually(lambda: not service(node).shard.paths.proposer.idle)
+        eventually(lambda: not service(node).replica.paths.proposer.idle)
         node.engine.stop()
         assert client.reply() == REFUSED
         assert client.reply().startswith("-LOADING")
@@ -130,7 +130,7 @@ def test_each_node_of_a_stopping_cluster_waits_for_the_last_writes_of_the_others
                 written.append(loop.time())
                 log.append_commands(["incr", "n"])
                 fake.pump()
-                service(node).shard.turn.drain()
+                service(node).replica.turn.drain()
                 loop.call_later(QUIET_SECONDS / 10, write)
 
         fake.request = note  # type: ignore[method-assign]

@@ -13,7 +13,7 @@ LEADER = RoleStatus("leader", 2, "1", "127.0.0.1:1", True)
 
 
 def gate(node: FakeNode) -> ReadQueue:
-    return service(node).shard.paths.read_queue
+    return service(node).replica.paths.read_queue
 
 
 def info(node: FakeNode) -> dict[str, Any]:

@@ -118,9 +118,9 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
         is_checking.set()
         return may_go_on.wait(60)
 
-    monkeypatch.setattr(service(bench.node).shard.checks.monitor, "turn", check)
+    monkeypatch.setattr(service(bench.node).replica.checks.monitor, "turn", check)
     # As after an entry with an outcome.
-    service(bench.node).shard.checks.monitor.running_digest.needs_monitor = True
+    service(bench.node).replica.checks.monitor.running_digest.needs_monitor = True
     written = bench.node.engine.calls.submit(["set", "k", "2"])
     assert is_checking.wait(60)
     answer = bench.read("local")
@@ -158,19 +158,19 @@ def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: LeaderWithL
 
 @pytest.mark.parametrize("obstacle", ["diverged", "undecided", "stopping", "leaderless"])
 def test_a_node_that_must_not_answer_runs_no_read(bench: LeaderWithLease, obstacle: str) -> None:
-    shard = service(bench.node).shard
+    replica = service(bench.node).replica
     action = {
-        "diverged": shard.data_are_wrong,
+        "diverged": replica.data_are_wrong,
         "undecided": lambda: (
-            setattr(shard.checks.monitor, "is_undecided", True)
-            or shard.cluster.availability.update_loading()
+            setattr(replica.checks.monitor, "is_undecided", True)
+            or replica.cluster.availability.update_loading()
         ),
-        "stopping": lambda: setattr(shard.state, "is_stopping", True),
+        "stopping": lambda: setattr(replica.state, "is_stopping", True),
         "leaderless": lambda: bench.node.consensus().events.role(NO_LEADER),
     }
     bench.node.in_loop(action[obstacle])
     assert service(bench.node).direct.run(["look"], parse_level("lease")) is None
-    shard.state.is_stopping = False
+    replica.state.is_stopping = False
 
 
 def test_a_stopped_node_refuses_even_local_reads(bench: LeaderWithLease) -> None:

@@ -66,11 +66,11 @@ def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
         batch.add(words, offset)
     node.in_loop(lambda: node.log.append(batch.take(), len(commands)))
     node.in_loop(node.consensus().pump)
-    node.in_loop(service(node).shard.turn.drain)
+    node.in_loop(service(node).replica.turn.drain)
 
 
 def declare(node: FakeNode, number: int, **changed: Any) -> None:
-    running_digest = service(node).shard.checks.monitor.running_digest
+    running_digest = service(node).replica.checks.monitor.running_digest
     declaration = Declaration(
         number, NEVER_MS, "2", running_digest.index, [*running_digest.saved()], True, "", "why"
     )
@@ -86,13 +86,13 @@ def join_others(node: FakeNode) -> None:
     node.in_loop(lambda: of_three(node.log))
     apply(node, ["set", "key", "value"])
     for nid in "23":
-        note = agreement.encode(service(node).shard.agreement.versions.announcer.mine)
+        note = agreement.encode(service(node).replica.agreement.versions.announcer.mine)
         node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))
 
 
 def all_differ(node: FakeNode, *odd: str) -> None:
     """Nodes 2 and 3 have other results for these commands of the last entry, and are stuck."""
-    running_digest = service(node).shard.checks.monitor.running_digest
+    running_digest = service(node).replica.checks.monitor.running_digest
     index, every = running_digest.index, running_digest.all and Sum(0, 1)
     same = [
         one for name, one in zip(*running_digest.details(index), strict=True) if name not in odd
@@ -147,7 +147,7 @@ def test_a_second_or_late_declaration_has_no_effect(tmp_path: Path) -> None:
         declare(node, 1, text="second", sums=[0, 1])
         declare(node, 2, text="late", sums=[0, 1], deadline_ms=1)
         assert (info(node)["repairs_uncleared"], info(node)["last_repair"]) == (1, "first")
-        assert not service(node).shard.agreement.stall
+        assert not service(node).replica.agreement.stall
 
 
 def test_a_suspension_ends_with_other_code_or_on_request(tmp_path: Path) -> None:
@@ -205,21 +205,21 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
     with started(tmp_path) as node, node.client() as client:
         join_others(node)
         apply(node, ["stamp"])
-        node.in_loop(service(node).shard.checks.monitor.tick)
+        node.in_loop(service(node).replica.checks.monitor.tick)
         declare(node, 1, sums=[0, 1])
         assert client.ended()
         eventually(kept.exists)
         assert {"key", "stamp"} <= {item.key for item in read_items(str(kept))}
-        shard = service(node).shard
-        assert shard.agreement.stall and not node.log.snapshots and not node.failures
+        replica = service(node).replica
+        assert replica.agreement.stall and not node.log.snapshots and not node.failures
         reports = [decode(note) for _, note in node.log.notes if note[1:3] == b"\0\1"]
-        assert max(one.index for one in reports) < shard.checks.monitor.running_digest.index, (
+        assert max(one.index for one in reports) < replica.checks.monitor.running_digest.index, (
             "it is no source"
         )
         node.in_loop(
             lambda: (
-                shard.agreement.stall.end(),
-                setattr(shard.log.applier, "index", shard.checks.monitor.running_digest.index),
+                replica.agreement.stall.end(),
+                setattr(replica.log.applier, "index", replica.checks.monitor.running_digest.index),
             )
         )
         declare(node, 2, sums=[0, 1])
@@ -232,7 +232,7 @@ def test_the_last_member_keeps_its_data_if_a_removed_node_has_declared_others(
 ) -> None:
     with started(tmp_path, digests="all") as node:
         apply(node, ["set", "key", "value"])
-        since, total = service(node).shard.checks.monitor.running_digest.sampled
+        since, total = service(node).replica.checks.monitor.running_digest.sampled
         declare(node, 1, sums=[since, total ^ 1], is_majority=False)
         assert any("this node's are kept" in line for line in node.lines)
         eventually(lambda: not service(node).front.gate.loading)
@@ -244,14 +244,14 @@ def test_the_last_member_keeps_its_data_if_a_removed_node_has_declared_others(
 def one_differs(node: FakeNode, odd: str) -> None:
     """Node 3 has another result for this command of the last entry, and node 2 has ours."""
     running_digest, count = (
-        service(node).shard.checks.monitor.running_digest,
+        service(node).replica.checks.monitor.running_digest,
         info(node)["repairs_uncleared"],
     )
     index = running_digest.index
     same = [one for name, one in zip(*running_digest.details(index), strict=True) if name != odd]
     receive(node, "3", DigestReport(running_digest.mode, index, Sum(0, 1), None, []))
     receive(node, "3", DigestReply(index, index, [(index, 1)], [*same, 1]))
-    receive(node, "2", node.in_loop(service(node).shard.checks.monitor.comparer.report))
+    receive(node, "2", node.in_loop(service(node).replica.checks.monitor.comparer.report))
     eventually(lambda: info(node)["repairs_uncleared"] > count)
 
 

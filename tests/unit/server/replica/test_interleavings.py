@@ -32,21 +32,21 @@ def check_rest(scene: InterleavedNode) -> None:
         assert not client.open, client.open
     for future in [*(future for _, future in scene.calls), *scene.asked]:
         assert future.done(), future.cmd
-    state, applier = model.states[-1], service.shard.log.applier
+    state, applier = model.states[-1], service.replica.log.applier
     assert applier.index == model.index
     assert scene.node.store.data == state.data
     assert dict(scene.node.store.deadlines) == state.deadlines
     assert (applier.sessions.copy(), applier.membership) == (state.sessions, state.membership)
     assert (applier.term, applier.time_ms) == (state.term, state.time_ms)
-    proposer, front = service.shard.paths.proposer, service.front
-    assert (proposer.idle, service.shard.paths.read_queue.idle, front.calls.count) == (
+    proposer, front = service.replica.paths.proposer, service.front
+    assert (proposer.idle, service.replica.paths.read_queue.idle, front.calls.count) == (
         True,
         True,
         0,
     )
     assert (proposer.flow.sent_bytes, proposer.flow.unsent_bytes) == (0, 0)
     assert (front.gate.loading, front.gate.closed, front.reader.postponed) == (False, None, [])
-    assert service.shard.role == scene.log.role
+    assert service.replica.role == scene.log.role
 
 
 def check_end(scene: InterleavedNode) -> None:
@@ -56,7 +56,7 @@ def check_end(scene: InterleavedNode) -> None:
     for client in scene.clients:
         assert client.is_closed
         assert not client.open, client.open
-    assert not scene.service.shard.log.saving.writer.busy
+    assert not scene.service.replica.log.saving.writer.busy
     assert not scene.children.alive
 
 
@@ -80,7 +80,7 @@ def settle(scene: InterleavedNode) -> None:
 
 def fail(scene: InterleavedNode, how: str) -> None:
     """Make the node fail. Until it stops, it must run no more commands and write no snapshot."""
-    versions = scene.service.shard.agreement.versions
+    versions = scene.service.replica.agreement.versions
     logged = versions.chooser.logged
     versions.chooser.logged = lambda at, name, own: (
         None if name == UNKNOWN else logged(at, name, own)
@@ -94,7 +94,7 @@ def fail(scene: InterleavedNode, how: str) -> None:
             scene.log.other_node(["set", "k0", "lack"], [UNKNOWN])
         elif how == "fatal" and number % 10 == 0:
             scene.burst()
-        if how == "fatal" and scene.service.shard.state.is_loading and not scene.consensus.dead:
+        if how == "fatal" and scene.service.replica.state.is_loading and not scene.consensus.dead:
             scene.consensus.log_event(lambda events: events.fatal(3, "it is over"))
             while scene.consensus.deliver():
                 continue

@@ -70,8 +70,8 @@ def install(node: FakeNode, file: str, *before: list[str]) -> None:
         consensus.pump()
         log.records += [b""] * (INDEX - len(log.records))
         consensus.name(file, INDEX, 1)
-        service(node).shard.turn.drain()
-        assert service(node).shard.state.is_loading
+        service(node).replica.turn.drain()
+        assert service(node).replica.state.is_loading
 
     node.in_loop(come)
 
@@ -97,7 +97,7 @@ def test_no_snapshot_is_written_of_half_loaded_data(
 ) -> None:
     with running(tmp_path / "node", log_max=3) as node:
         install(node, file, ["SET", "a", "1"], ["SET", "b", "1"], ["SET", "c", "1"])
-        assert not service(node).shard.log.saving.writer.busy
+        assert not service(node).replica.log.saving.writer.busy
         may_end.set()
         eventually(lambda: node.engine.status.applied_index == INDEX)
         assert len(node.data) == 2000
@@ -127,10 +127,10 @@ def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
     write_snapshot(file, Meta(9, INDEX, 1, 1, b"", {}, len(slow)), slow)
     with running(tmp_path / "node") as node:
         install(node, file)
-        shard = service(node).shard
-        node.in_loop(lambda: shard.log.loader.load(newer, shard.link.process))
+        replica = service(node).replica
+        node.in_loop(lambda: replica.log.loader.load(newer, replica.link.process))
         may_end.set()
-        eventually(lambda: not shard.state.is_loading)
+        eventually(lambda: not replica.state.is_loading)
         for _ in range(10):  # turns in which the first load would finish
             node.in_loop(list)
         assert (node.engine.status.applied_index, dict(node.data)) == (INDEX + 1, {"only": "v"})
@@ -143,11 +143,11 @@ def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
             for words in (["SET", "a", "1"], ["SET", "a", "2"], ["SET", "a", "3"], ["NONE"]):
                 node.log.append_commands(words)
             node.consensus().pump()
-            service(node).shard.turn.drain()
+            service(node).replica.turn.drain()
 
         node.in_loop(come)
         assert "no handler 'none'" in node.failures[0][0]
-        assert not service(node).shard.log.saving.writer.busy
+        assert not service(node).replica.log.saving.writer.busy
 
 
 def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_is_loaded(
@@ -161,19 +161,19 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
             for _ in range(5):
                 log.append_commands(["INCR", "n"])
             consensus.pump()
-            service(node).shard.turn.drain()
-            service(node).shard.log.saving.write([])
+            service(node).replica.turn.drain()
+            service(node).replica.log.saving.write([])
             log.records += [b""] * (INDEX - len(log.records))
             consensus.name(file, INDEX, 1)
             for _ in range(3):
                 log.append_commands(["INCR", "n"])
             consensus.pump()
-            service(node).shard.turn.drain()
+            service(node).replica.turn.drain()
 
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)
         eventually(lambda: node.engine.status.applied_index == INDEX + 3)
-        assert node.in_loop(lambda: service(node).shard.log.applier.commands) == 3
+        assert node.in_loop(lambda: service(node).replica.log.applier.commands) == 3
 
 
 @pytest.mark.from_source

@@ -45,7 +45,7 @@ def steps_of(node: FakeNode, path: str) -> list[int]:
     found: list[int] = []
 
     def load() -> None:
-        for _ in service(node).shard.log.applier.load(path):
+        for _ in service(node).replica.log.applier.load(path):
             found.append(len(node.data))
 
     node.in_loop(load)
@@ -73,7 +73,7 @@ def test_a_long_value_takes_many_steps_and_comes_back(
     path = str(tmp_path / "x.dat")
     snapshot.write_snapshot(path, META._replace(keys=3), store.dump_items())
     with running(tmp_path / "n", first_level_log()) as node:
-        monkeypatch.setattr(apply.Applier, "_take_over", lambda self, meta: None)
+        monkeypatch.setattr(apply.Applier, "_adopt", lambda self, meta: None)
         counts = steps_of(node, path)
         assert len(counts) >= LONG // STEP
         assert counts == sorted(counts), "keys come in order"

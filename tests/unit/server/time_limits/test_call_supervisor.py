@@ -127,7 +127,7 @@ def node(tmp_path, monkeypatch, request):
 
 def suspect(node, ran_ms=0):
     call = RunningCall("photos.add", 0, ran_ms, 1000, has_crashed=True)
-    node.in_loop(lambda: service(node).shard.machines.supervisor.receive("2", call.encode()))
+    node.in_loop(lambda: service(node).replica.machines.supervisor.receive("2", call.encode()))
 
 
 def test_python_code_is_interrupted_at_the_limit_and_undone(node):
@@ -222,7 +222,7 @@ def test_a_suspect_command_draws_a_new_id_for_each_call(node):
 def test_a_slow_suspect_makes_way_and_its_next_attempt_runs_once(node, tmp_path, monkeypatch):
     monkeypatch.setattr(trials, "HOLD_SECONDS", 0.1)
     node.settings.write_seconds_max = 30
-    gate, tests = tmp_path / "gate", service(node).shard.machines.supervisor.trials
+    gate, tests = tmp_path / "gate", service(node).replica.machines.supervisor.trials
     with node.client() as caller, node.client() as other:
         other.ask("photos.add a")
         suspect(node, ran_ms=900)

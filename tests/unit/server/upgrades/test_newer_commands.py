@@ -60,7 +60,7 @@ def test_field_that_expires_ends_a_watch_and_a_cached_copy(node: FakeNode, clien
     client.ask("hset h f 1 g 2", "hexpire h 1000 fields 1 f", "watch h")
     with redis.Redis(port=node.engine.port, protocol=3, cache_config=CacheConfig()) as caching:
         assert [caching.hget("h", "f") for _ in range(3)] == [b"1"] * 3
-        assert service(node).shard.agreement.dispatch_table.command_stats["hget"].calls == 1
+        assert service(node).replica.agreement.dispatch_table.command_stats["hget"].calls == 1
         node.log.time_ms += 1_001_000
         client.ask("set other 1")
         eventually(lambda: caching.hget("h", "f") is None)

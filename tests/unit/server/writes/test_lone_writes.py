@@ -53,7 +53,7 @@ class FakeMailbox:
 
     def delegate(self) -> None:
         """Write until the proposer is delegated. The node's own first writes may get in between."""
-        proposer = service(self.node).shard.paths.proposer
+        proposer = service(self.node).replica.paths.proposer
         write = partial(self.submit, "append", "warm", "x")
         eventually(lambda: write().get(60) and self.numbers and proposer.is_delegated)
         self.numbers.clear()
@@ -84,7 +84,7 @@ def test_lone_writes_take_the_shortcut_and_are_counted(mailbox: FakeMailbox) -> 
     assert [mailbox.submit("incr", "k").get(60) for _ in range(3)] == [2, 3, 4]
     assert len(mailbox.numbers) == 3
     assert stats.commands == before + 3
-    assert service(mailbox.node).shard.agreement.dispatch_table.command_stats["incr"].calls == 4
+    assert service(mailbox.node).replica.agreement.dispatch_table.command_stats["incr"].calls == 4
     assert service(mailbox.node).front.calls.count == 0
 
 
@@ -144,7 +144,7 @@ def test_a_write_times_out_although_no_sweep_was_scheduled(
     mailbox: FakeMailbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.1)
-    eventually(lambda: not service(mailbox.node).shard.context.sweep_soon.is_due)
+    eventually(lambda: not service(mailbox.node).replica.context.sweep_soon.is_due)
     mailbox.node.log.commit = False
     with pytest.raises(Uncertain):
         mailbox.submit("append", "k", "1").get(60)
@@ -178,7 +178,9 @@ def test_consensus_is_not_closed_while_a_thread_is_sending(mailbox: FakeMailbox)
 
     def end_meanwhile() -> None:
         consensus.loop.call_soon_threadsafe(end)
-        eventually(lambda: is_ending.is_set() and service(mailbox.node).shard.link.process is None)
+        eventually(
+            lambda: is_ending.is_set() and service(mailbox.node).replica.link.process is None
+        )
         closed.append(consensus.closed)
 
     mailbox.on_put = end_meanwhile

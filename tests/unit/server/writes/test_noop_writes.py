@@ -205,7 +205,7 @@ def test_a_suspected_no_op_becomes_a_write_if_the_round_finds_other_data(tmp_pat
         log.append_commands(["DEL", "k"])
         entries = len(log.records)
         log.answer_reads = True
-        node.in_loop(service(node).shard.paths.read_queue.ask_again)
+        node.in_loop(service(node).replica.paths.read_queue.ask_again)
         assert [client.reply() for _ in range(6)] == [None, 1, "2", 0, None, "2"]
         assert len(log.records) == entries + 1
         assert log.records[-1].count(b"SETNX") == 2, "what was behind it went along"
@@ -275,7 +275,7 @@ def test_a_failing_no_op_check_is_reported_and_the_log_decides(tmp_path: Path) -
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["take"] = [do_take, "we", 1, 1]
         assert client.ask("TAKE it") == 7
-        info = node.in_loop(lambda: service(node).shard.agreement.dispatch_table.failures)
+        info = node.in_loop(lambda: service(node).replica.agreement.dispatch_table.failures)
         assert info == {"take": 1}
 
 

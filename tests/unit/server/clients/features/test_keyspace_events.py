@@ -99,7 +99,7 @@ def test_misses_are_announced_on_the_node_that_was_read(tmp_path: Path) -> None:
 def run_by_the_log(node: FakeNode, client: Client) -> Any:
     """The function that runs for a SET in the log."""
     client.ask("SET a 1")
-    return service(node).shard.agreement.dispatch_table.logged["SET"].function
+    return service(node).replica.agreement.dispatch_table.logged["SET"].function
 
 
 def test_without_listeners_the_handler_runs_as_it_is(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ def test_a_snapshot_with_a_large_watch_is_loaded(tmp_path):
         write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 1), [(watch, WATCH, keys, None)])
 
         def load():
-            list(service(node).shard.log.applier.load(path))
+            list(service(node).replica.log.applier.load(path))
             return node.store.watches.dump()
 
         assert node.in_loop(load) == [(watch, keys)]

@@ -234,7 +234,7 @@ def test_subscribers_are_disconnected_when_a_snapshot_skips_messages(tmp_path: P
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, node.client() as other:
         with listening(node, "SUBSCRIBE a") as ear:
-            node.in_loop(lambda: service(node).shard.log.loader.load(path, None))
+            node.in_loop(lambda: service(node).replica.log.loader.load(path, None))
             assert ear.ended()
         assert any("disconnecting 1 subscribers" in line for line in node.lines)
         eventually(lambda: not service(node).front.gate.loading)

@@ -228,7 +228,7 @@ def test_all_keys_are_invalidated_when_a_node_may_miss_entries(tmp_path: Path) -
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, Cacher(node.engine.port) as cacher:
         cacher.ask("HELLO 3", "CLIENT TRACKING ON", "GET a")
-        node.in_loop(lambda: service(node).shard.log.loader.load(path, None))
+        node.in_loop(lambda: service(node).replica.log.loader.load(path, None))
         eventually(lambda: not service(node).front.gate.loading)
         assert cacher.take() == [["invalidate", None]]
         lost = RoleStatus("candidate", 2, "", "", False)
@@ -242,7 +242,7 @@ def test_without_such_clients_handlers_run_as_they_are(tmp_path: Path) -> None:
         def is_plain() -> bool:
             client.ask("SET a 1")
             return (
-                service(node).shard.agreement.dispatch_table.logged["SET"].function
+                service(node).replica.agreement.dispatch_table.logged["SET"].function
                 is strings.do_set
             )
 

@@ -254,7 +254,7 @@ def test_a_transaction_that_takes_too_much_memory_is_refused(
 
 def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
-        proposer = service(node).shard.paths.proposer
+        proposer = service(node).replica.paths.proposer
         client.ask("SET k 1", "MULTI", "INCR k")
         proposer.flow.unsent_max, unsent_max = (
             -1,
@@ -377,7 +377,7 @@ def test_a_node_that_stops_refuses_more_than_a_batch_has_space_for(
         client.ask("SET k 1")
         log.answer_reads = False
         client.send("GET k", "CLIENT GETNAME", *["INCR k"] * 100)
-        eventually(lambda: len(log.reads) > 0 and not service(node).shard.paths.read_queue.idle)
+        eventually(lambda: len(log.reads) > 0 and not service(node).replica.paths.read_queue.idle)
         # The read must time out before the stop does. By default they are only 0.25 s apart.
         stopping = threading.Thread(target=node.engine.stop, args=[30])
         stopping.start()

@@ -50,7 +50,7 @@ def test_a_write_under_way_is_answered_while_the_node_stops(
         begin_to_take(node, waiter, command)
         stop = threading.Thread(target=node.engine.stop)
         stop.start()
-        eventually(lambda: service(node).shard.state.is_stopping)
+        eventually(lambda: service(node).replica.state.is_stopping)
         node.in_loop(lambda: take(node))
         assert waiter.reply() == reply
         stop.join()
@@ -60,7 +60,7 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
     with running(tmp_path) as node:
         with node.client() as waiter:
             begin_to_take(node, waiter)
-        proposer = service(node).shard.paths.proposer
+        proposer = service(node).replica.paths.proposer
         eventually(lambda: not service(node).waits.waiters)
         leader = node.log.role
 

@@ -173,7 +173,7 @@ def test_watch_gives_the_same_result_after_a_snapshot_or_a_replay(
     for name, snapshot in (("b", (path, index)), ("c", ("", 0))):
         log.snapshot_path, log.snapshot_index = snapshot
         with running(tmp_path / name, log) as node:
-            eventually(lambda: service(node).shard.log.applier.index == len(log.records))
+            eventually(lambda: service(node).replica.log.applier.index == len(log.records))
             assert state(node) == wanted
 
 
@@ -221,7 +221,7 @@ def test_handlers_and_random_numbers_work_in_a_watched_transaction(tmp_path: Pat
     again = build("b")
     again.engine.start()
     try:
-        eventually(lambda: service(again).shard.log.applier.index == len(log.records))
+        eventually(lambda: service(again).replica.log.applier.index == len(log.records))
         assert state(again) == wanted
     finally:
         again.engine.stop()
@@ -233,7 +233,7 @@ def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
     fill = "for i=1,1100 do redis.call('sadd',KEYS[1]..i,'x') redis.call('sadd','s',i) end"
 
     def digest(node: FakeNode) -> Any:
-        return node.in_loop(lambda: service(node).shard.checks.monitor.running_digest.all)
+        return node.in_loop(lambda: service(node).replica.checks.monitor.running_digest.all)
 
     with running(tmp_path / "a", log, digests="all") as node:
         with talkers(node.engine.port, 2) as (one, other):
@@ -249,10 +249,10 @@ def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
             assert one.line.read_response() == "OK"
             assert len(one.line.read_response()) == 1100
             assert not ended(other, "done")
-        eventually(lambda: service(node).shard.log.applier.index == len(log.records))
+        eventually(lambda: service(node).replica.log.applier.index == len(log.records))
         wanted = digest(node)
     with running(tmp_path / "b", log, digests="all") as node:
-        eventually(lambda: service(node).shard.log.applier.index == len(log.records))
+        eventually(lambda: service(node).replica.log.applier.index == len(log.records))
         assert digest(node) == wanted
         assert node.data["done"] == "1"
 
