@@ -51,6 +51,11 @@ def _failure_class(error: RaftException) -> type[RaftException]:
     return Unlisted if isinstance(error, NotListed) else ClusterDown
 
 
+def _weight(failure: type[RaftException]) -> tuple[bool, bool]:
+    """Ranks the failures of a call's attempts. That one may have run outweighs all else."""
+    return failure is Uncertain, failure is Unlisted
+
+
 async def _ask(line: AsyncConnection, *words: object) -> bytes:
     reply = await line.ask(encode_command(["RAFT.LINK", *words]))[0]
     if not isinstance(reply, ReplyError):
@@ -102,7 +107,7 @@ class Links:
             except RaftException as error:
                 self._failed.setdefault(group, {})[address] = self._local_node.loop.time()
                 # If one member may have run the call, a refusal by the next must not hide that.
-                if not isinstance(failure, (Uncertain, Unlisted)):
+                if _weight(_failure_class(error)) >= _weight(type(failure)):
                     failure = _failure_class(error)(f"group {group} at {address}: {error}")
                 if isinstance(error, Uncertain) and verb in NOT_REPEATED:
                     break
