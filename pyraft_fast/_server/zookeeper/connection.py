@@ -358,7 +358,7 @@ class ZkConnection(asyncio.Protocol):
         logins = [login.name for login in self._logins if login.may_run(TO_READ)]
         creators = creators_among(self._digests, logins)
         if self._digests and not creators:
-            advice = f"{self.traffic.address} needs a digest identity other than 'default'"
+            advice = f"{self.traffic.address} needs a digest identity that is not a login"
             self._server.warn("refused a ZooKeeper ACL with the scheme `auth`", advice)
         return creators
 

@@ -25,10 +25,13 @@ def creators_among(identities: Sequence[str], logins: Collection[str]) -> list[s
     """The identities that `auth` stands for. `logins` names the users who let the client in.
 
     Names are compared, because a login's previous password is just as widely known. A client that
-    has nothing but a user of its own is identified by that, but never by the shared `default`.
+    has nothing but one user of its own is identified by that, but never by the shared `default`.
+    If it has several, we cannot tell which of them it shares with others, so none counts.
     """
     named = [one for one in identities if one.partition(":")[0] != "default"]
-    return [one for one in named if one.partition(":")[0] not in logins] or named
+    if len({one.partition(":")[0] for one in named}) == 1:
+        return named
+    return [one for one in named if one.partition(":")[0] not in logins]
 
 
 def names_creator(write: Write) -> bool:

@@ -127,3 +127,11 @@ def test_an_import_replaces_an_interrupted_one_but_nothing_of_a_client(cluster: 
         with pytest.raises(CommandError, match="clients have written"):
             tree.load(0, copies, True)
     assert paths() == {"/new", "/mine"}
+
+
+@pytest.mark.parametrize(
+    ("logins", "wanted"), [(["apps"], ["payroll:b"]), (["apps", "payroll"], [])]
+)
+def test_a_login_beside_another_identity_is_never_a_creator(logins, wanted) -> None:
+    """If both counted once `payroll` is a user too, all who share `apps` would get its znodes."""
+    assert creators.creators_among(["apps:a", "payroll:b"], logins) == wanted
