@@ -6,11 +6,6 @@ with an exception, as Ctrl-C does, and the program exits with status 0. If it do
 Ctrl-C, we stop waiting for the node to start once its handler has run. The reason is that such a
 handler often only sets a flag, which the program cannot look at while we keep it waiting.
 
-`on_signals(f)` makes signals call `f`, except those for which the program has its own handler.
-`after_own_handlers(f)` covers the other case, and calls `f` after the program's handler. Both are
-context managers. `_this_run` is the base class's state from one start to its shutdown.
-`_this_run.sharing` is None unless the node is shared.
-
 Slow steps run in a thread, so nothing here blocks the event loop.
 """
 

@@ -4,17 +4,8 @@
     shutdown ─► _shut_down ─► _stop_serving    the same, in reverse order
 
 A *run* lasts from `start` until the shutdown is complete. An ordinary node serves for the whole
-run. A shared node serves only while this process owns it, which means holding the lock of its data
-folder. A `SharedNode` manages that. In the middle of a run, it calls `_serve` when this process
-takes the node over, and `_hand_over` when it gives the node up. We call its methods in this order:
-
-    enter           becomes the owner and returns True, or connects to the owner
-    stop_takeover   keeps this process from becoming the owner, and waits for a takeover under way
-    withdraw        disconnects from the owner, or tells the others that the node stops here
-    close           releases the lock, after which another process may take over
-
-A dedicated process finds the node by importing the program's modules again. While it does so,
-`importing.postpone_start` is set, and `start` only hands `_start_run` to that function.
+run. A shared node serves only while this process owns it. So in the middle of a run, `SharedNode`
+calls `_serve` when this process takes the node over, and `_hand_over` when it gives the node up.
 
 "Worker" has two meanings here. In `worker_map`, it is pyraft's `Worker`: a table of command
 handlers, with a port at some offset from the node's. The engine serves the one at offset 0, and we
@@ -130,9 +121,6 @@ class Lifecycle(DataView):
         super().__init__()
         self.logger = get_logger("pyraft_fast")
 
-        # `_exit.fail` records a status with which the process will exit. `_exit.see` keeps the
-        # record, but leaves the exit status to the program, which has now learned of the failure.
-        # `_exit.begin` clears the record for a new run.
         self._exit = Exit()
         self.shutdown_event = threading.Event()
         self._shutdown_lock = threading.RLock()  # a signal handler may interrupt its holder
@@ -505,9 +493,7 @@ class Lifecycle(DataView):
         # The node has ended for good either here, or in its owner, which has then told us.
         ends_for_all = run.ends_for_all or sharing.has_ended_for_all
 
-        # `is_worker` means that this process is neither the server's master nor a dedicated one. If
-        # it merely exited, the master would replace it. So `end_master` sends SIGTERM to the
-        # master, and returns False if it cannot.
+        # If a worker merely exited, its master would replace it. So we end the master.
         if ends_for_all and sharing.is_worker and end_master():
             self.log_info("the web server ends with its node")
         elif run.ends_on_sigterm and (ends_for_all or self._exit.status):

@@ -10,8 +10,7 @@ it that it ends cleanly. Raft itself runs in a child process, called *consensus*
     RaftNode ─► Engine ────┼─► NodeService ─┬─ front: the clients          │
                            │                └─ replica: applies the log ◄──┼─► consensus
 
-The code calls the `RaftNode` its `host`. A node is *serving* while it has a leader to work with,
-and *current* once it has caught up with the log.
+A node is *serving* while it has a leader to work with.
 
 Threads
 -------
@@ -28,13 +27,5 @@ Rules
 3. An unexpected exception in our code stops the node, because its state may be half changed.
 4. A failed start, a stop and a forked child all release the ports and the folder's lock.
 
-The modules
------------
-    the core              engine, serving_thread, service, system, groups
-    for other threads     engine_calls, engine_status, engine_requests
-    before the start      startup, protected_mode, check
-    a new cluster's data  restore, restored_machines, first_data
-    while it runs         node_status, usage, outage, log_output
-    the end               shutdown, signals, at_exit, exits, web_server
-    the process itself    forks, importing, standalone
+Start reading at `engine`, which the program calls, and `service`, which runs in the loop.
 """

@@ -10,9 +10,6 @@ whose names end in `_here` never forward. `submit_here` chooses one of three way
 Two shortcuts avoid waking the loop. A *direct read* runs in its caller's thread, under locks that
 keep the loop from the data (`clients.program.direct`). And while writes come one at a time, the
 idle proposer *delegates*: it lets the next caller's thread send its write to consensus.
-
-If a thread would deadlock by waiting for a future, we store its id in that future's
-`resolver_thread_id`, which forbids the wait.
 """
 
 from __future__ import annotations
@@ -331,11 +328,10 @@ class EngineCalls:
         future = Future(("catch up",))
 
         def has_read(service: NodeService, reading: Future) -> None:
-            # The data are current now, or `reading` has an error. But the program's first calls
-            # could still fail: a handler is refused until the nodes have agreed on its version
-            # (`is_settling`), and some reads need the machines' indexes, which are built in the
-            # background. `indexing` describes that work, and is empty when it is done. A member
-            # that is down may keep `is_settling` true, so that counts only shortly after the start.
+            # The data are current now, or `reading` has an error. But the first calls could still
+            # fail: a handler is refused until the nodes have agreed on its version, and some reads
+            # need the machines' indexes, which are built in the background. A member that is down
+            # may keep `is_settling` true, so that counts only shortly after the start.
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
             if (

@@ -1,6 +1,5 @@
 """Connects a node to the code for several groups (`_server.groups`).
 
-A *group* is one of several Raft clusters that share the keys by hash slot, as in Redis Cluster.
 `groups` knows a node only as a `LocalNode`, which is implemented here. Its `router` has the group's
 replicated state, such as the slots that it owns, and its `Agent` talks to the other groups.
 
@@ -10,11 +9,6 @@ slots can move. `GroupNode` follows those changes, and deals with the clients th
 Group 0 (FIRST) keeps the list of groups and the users. Every other group *joins* the cluster and
 gets them from there. A *move* copies slots to another group. In its phase FROZEN, the source still
 owns them but runs no commands on them.
-
-The router calls `_changed` whenever its `state` changes. That is None in a plain cluster. Otherwise
-it has the group's `number`, its `owned` slots, and in `export` the move that is taking slots away,
-if any. The *served* slots are the owned ones that are not frozen. `settings.group_number` is None
-unless this node's own flags ask for a group.
 
 Those flags only found a group. A member's role is that of the log which it holds: a node that joins
 group 1 with nothing but `-e` gives up its machines when it applies the group's first entry.

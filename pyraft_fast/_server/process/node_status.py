@@ -109,9 +109,8 @@ def _writes_refused(service: NodeService) -> str:
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
 
-    # `gate.is_full` says that this node or the leader has reached maxmemory, and `fill.is_full`
-    # that this node has. While the leader evicts keys (`is_making_room`), writes only wait. They
-    # count as refused once one has waited in vain (`is_eviction_late`).
+    # While the leader evicts keys, writes only wait. They count as refused once one has waited
+    # in vain.
     if gate.is_full and (gate.is_eviction_late or not gate.is_making_room):
         whose = "its" if fill.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"

@@ -15,9 +15,7 @@ its tables have timers. So there are two passes, and `Unadjusted` lists what the
     ClassAdjuster   at the first start  asks the program's classes
 
 A backup is a stream of items `(key, type code, value, deadline)`. An item with the code DATABASE
-begins a new store, and its key is that store's name. Redis' databases have numbers instead. The
-machine `orders` has a store for each *table* (dict field), such as "orders.items", and the store
-"orders" for its other fields. The *catalog* is the store MACHINES, with an entry for each machine.
+begins a new store, and its key is that store's name. Redis' databases have numbers instead.
 """
 
 from __future__ import annotations

@@ -12,23 +12,6 @@ A start goes through these steps:
     entries_skipped     the newest snapshot begins to load, if there is one
     open                the data are loaded: we accept clients, and `Engine.start` returns
     caught_up_changed   the node has caught up with the log, and so knows the current users
-
-Besides the replica and the front, the service builds these parts:
-
-    direct            runs the program's reads in their callers' threads
-    readiness         decides whether the readiness probe passes. `changed` checks that again, and
-                      `report` tells the other nodes if the result is new.
-    timers            calls the machines' scheduled writes when they are due, normally as leader
-    sentinel_events   publishes changes of leader and members, as Redis Sentinel does
-    _permissions      authenticates clients, and checks their ACL rules
-    _watching         keeps the clients' WATCHes
-    Fanout            delivers published messages to this node's subscribers
-    TrackingTable     tells clients which cached keys have changed (CLIENT TRACKING)
-
-`front.calls` runs commands that come from Python rather than from a socket. Its `submit` takes a
-new one. Its `resume` treats one as admitted before, so the gate does not refuse it for a lack of
-memory. `front.resume` is unrelated: it lets all commands that had to wait try again. `front.halt`
-drops all unsent replies, and aborts the connections.
 """
 
 from __future__ import annotations

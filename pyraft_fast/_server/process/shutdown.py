@@ -12,15 +12,10 @@ From `leave` on, a refusal also closes its connection, before the client can sen
 Idle connections close last. Each step has a time limit, so a fault may cause UNCERTAIN answers but
 cannot prevent the shutdown. Only the last snapshot may take as long as it needs.
 
-`NodeService.stop` calls `begin`. The steps then run as `_finish`, `_leave`, `_left`, `_write_last`,
-`_end`, `over` and `_close`. If consensus exits or the serving thread fails, the service calls
-`over` at once, whatever the step.
+If consensus exits or the serving thread fails, the service calls `over` at once, whatever the step.
 
 A write is *sent* once the proposer has given it to consensus. It may then be committed, so only
-unsent writes can be refused as not executed. `refuse_unsent` does that, and refuses all reads too.
-The proposer's `is_awaited` says that a client waits for some write, and `is_awaited_sent` that it
-waits for a sent one. `link.process` is None while consensus is not running, and `state.is_sound()`
-is False if an error is stopping the node.
+unsent writes can be refused as not executed.
 """
 
 from __future__ import annotations

@@ -17,14 +17,8 @@ If we report NOT_IMPORTABLE, a worker runs the node itself.
 
 To detect a new release later, `LoadedFiles` records the files that the program depends on. It is
 stricter about the import than about later reads: a file that the import has read counts as changed
-even if it is deleted, and so does a listed folder that gains a file. So we mark the import for it:
-
-    noting_searches    during the import, also records optional files that `os.path.exists` and the
-                       like find missing, since the next release may add them
-    outside_import     exempts a node's start within the import, since data files are no release
-    importing_thread   is cleared when the import is over
-    note_links         then finds the symbolic links that lead to the recorded files, such as
-                       `current` to `releases/41`, since a deployment may change only such a link
+even if it is deleted, and so does a listed folder that gains a file. A node's start within the
+import is exempt, since data files are no part of a release.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
     serving thread           relay loop                       client
     Journal ── changes ────► a Subscriber for each mirror ──► Mirror
 
-The *catalog* is the store MACHINES, with the machines' versions. A *lineage* has all versions of
-one machine's class, and its catalog `entry`. A *migration* converts the data to the next version.
 A mirror gets these messages, of which the first four make up a copy:
 
     begin      the position in the log, its time, and the rules that the nodes have agreed on
@@ -16,10 +14,6 @@ A mirror gets these messages, of which the first four make up a copy:
 Values travel as they are stored, so the owner builds none of the program's objects. A client gets a
 new copy if the state changes as a whole, as through a snapshot or a migration. It also gets one if
 it falls too far behind, so that a slow client cannot fill the owner's memory.
-
-A client's first `sync` request creates its `Subscriber`. That has the serving thread run
-`Journal.copy`, which also makes the journal the feed's `listener`. From then on, the feed calls
-`changed`, `expired` and `replaced`.
 """
 
 from __future__ import annotations

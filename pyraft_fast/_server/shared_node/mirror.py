@@ -1,14 +1,10 @@
 """A client's copy of the machines, on which `node.until` and `node.changes` run as on a node.
 
 A client has a complete node object, which is just not running. We load the owner's data into that
-node's *stores*, the key-value maps that hold the machines' fields, and into its *feed*, the buffer
-of recent changes. The ordinary code for reads then works unchanged.
+node's stores, and into its feed of recent changes. The ordinary code for reads then works
+unchanged.
 
-The owner's `journal` sends a copy, which arrives through `begin`, `add_items`, `add_history` and
-`finish`. Changes follow through `update`. All of it runs in the relay loop.
-
-A store's `title` is its name. A machine's `lineage` holds all versions of its class that the
-program has. Here these are called its `releases`, and `active` is the number of the one in use.
+The owner's `journal` sends a copy, and then the changes. All of this runs in the relay loop.
 """
 
 from __future__ import annotations

@@ -6,19 +6,6 @@ about to stop. `Owner` tells them, through a `ClientChannel` for each.
 This is also where a reload is noticed, since each client says which code it has. An owner that is a
 worker hands the node over as soon as a client has newer code. A dedicated process asks its
 `Succession`, and until it is replaced, tells newer workers that the node is not ready.
-
-The `Succession` describes each worker as a `ConnectedProcess`. Its `change` names what is new in
-that worker's release, and is empty if nothing is. `is_due` is set while a replacement is under way.
-
-A connection goes through `connection_made`, which greets the client, and `on_hello`, which calls
-`admit`. The client then repeats `catch_up` until the node is ready. Clients of a dedicated process
-end with `goodbye`, which leads to `release`. `Channel` calls `on_NAME` for each message NAME, and a
-request's `number` comes back in its answer. `SharedNode` calls `leave` before the node stops, and
-`close` afterwards.
-
-`Succession.meet` compares one new client's release with ours. `follow` looks at all connected
-workers, and begins or calls off the replacement. `check_worker_variables` begins one if all workers
-have come to agree on an environment variable in which this process differs.
 """
 
 from __future__ import annotations
@@ -99,9 +86,9 @@ class Owner:
             worker = self._succession.meet(code, request)
 
             # A child that this process has forked is a client too, but no worker. We know it by its
-            # lack of a `Request`, the description from which a successor would be started. A client
-            # with a newer release counts even without one: that release may have turned `dedicated`
-            # off, and we must then stop so that a worker can take over.
+            # lack of a `Request`. A client with a newer release counts even without one: that
+            # release may have turned `dedicated` off, and we must then stop so that a worker
+            # can take over.
             if request is not None or worker.change:
                 client.worker = worker
                 self._end_farewell()

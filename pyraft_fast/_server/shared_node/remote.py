@@ -6,10 +6,6 @@ lets them through once that node is ready, and stops them when the owner is gone
 The reads behind `node.until` and `node.changes` run here, as tasks of the relay loop. They use the
 current *link* (see `links`), which leads to the mirror, or to our own node after a takeover. A
 `RemoteNode` outlasts its links, so a waiting read survives a change of owner.
-
-For each new owner, `SharedNode` calls `use`, and passes on that owner's messages through `report`
-and `note_admission`. It calls `use(None)` when the owner is gone, and `close` when this process
-stops. A link `is_leaving` if its node is about to stop or has stopped.
 """
 
 from __future__ import annotations

@@ -12,20 +12,6 @@ a client. If that cannot import the node in this worker's release, the worker ru
 
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
-
-`_node.lifecycle` calls `enter` to start. To stop, it calls `stop_takeover`, then `withdraw` before
-it stops the engine, and `close` afterwards.
-
-An owner lends its engine the folder's lock and the calls socket. A client redirects the program's
-calls to our `RemoteNode`, and `remote.use(link)` says where the node is now:
-
-    an `OwnerLink`   in another process, at the other end of this control connection
-    a `LocalLink`    in this process, after a takeover
-    None             nowhere, so calls wait for the next owner
-
-A `CodeStamp` lists the versions of the imported modules' files. `_code` is the one from our start,
-and a fresh `stamp_code()` shows those files as they are on disk now. A `Request` holds all that a
-dedicated process needs to import this worker's program, and a `Launch` starts that process.
 """
 
 from __future__ import annotations
@@ -528,8 +514,8 @@ class SharedNode:
 
     def _become_client(self, connection: socket.socket | None) -> RemoteNode:
         """Send calls to the owner from now on. Without a `connection`, look for one first."""
-        # The feed is the buffer behind `node.changes`. If our node has stopped, it has marked the
-        # feed as ended. From now on the mirror fills it, and it has no clients to inform.
+        # If our node has stopped, it has marked the feed as ended. From now on the mirror fills
+        # it, and it has no clients to inform.
         self._node.machines.feed.listener = None
         self._node.machines.feed.has_ended = False
         remote = self._use_remote()
@@ -599,8 +585,7 @@ class SharedNode:
         link = self._run_in_loop(connect)
 
         # Block until the connection ends. `ended` is the exit status and reason if the node stays
-        # down, or None. `is_outdated` says that the owner has left in favour of newer code than
-        # ours.
+        # down, or None.
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS

@@ -18,9 +18,6 @@ left, one of them runs the node itself, since no new process could import their 
 
 Some environment variables, such as a worker's number, differ within one release. We call them
 *worker variables*, and ignore them for as long as the workers disagree on them.
-
-A worker's `Request` has its directory and environment, and all else that is needed to start a
-successor. `code.taken_at` is when the worker looked at its files, and serves as its start time.
 """
 
 from __future__ import annotations

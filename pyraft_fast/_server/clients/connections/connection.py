@@ -1,9 +1,7 @@
 """One client's connection: its state, and its answers, which leave in the order of the commands.
 
-A `Dispatcher` reads the commands, and `connection_state` says when it has to wait. Their answers
-are encoded into `out`. An answer's `source` is the command that produced it, or None. When the
-connection is woken, `proceed` runs the reads whose round is confirmed, and lets the dispatcher go
-on. The connection then joins the `OutputStage`, which calls `flush`.
+A `Dispatcher` reads the commands, and `connection_state` says when it has to wait. An answer's
+`source` is the command that produced it, or None.
 
 `close` only stops the input. A later `flush` closes the socket, once all answers have left. `abort`
 drops them instead. Either way, the loop then reports the loss, and `detach` runs.

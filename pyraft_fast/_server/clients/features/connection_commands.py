@@ -7,10 +7,6 @@ Each handler takes the connection and the words, and returns a reply value. Most
 commands, so they run only after all earlier commands of the connection are answered. A dict with
 the key "quit_after_send" sends its value, and then closes the connection.
 
-`connection.enter` selects a database by its target. `wants_details` adds to errors the details from
-which our own client rebuilds a handler's exception. `gate.mode` is the mode that HELLO reports,
-such as "cluster".
-
 Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 

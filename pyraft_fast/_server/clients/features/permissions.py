@@ -6,10 +6,6 @@ second word is the user's *signature*: its name, plus its rules if other nodes c
 
 When the log changes a user, its connections follow at once on every node. A waiting command that is
 now forbidden is refused. A client is closed if its user is gone, or may not hear its channels.
-
-`gate.startup` is set until the node has caught up with the log. Until then, logins are checked
-against a saved copy of the users. A `Denial` says what a refusal is `about` (a command, key,
-channel or option), and gives its index among those and its name.
 """
 
 from __future__ import annotations

@@ -6,7 +6,6 @@ therefore never get old messages from a replay. Messages are written only betwee
 RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a subscriber may send.
 
 A subscription's *kind* is the prefix of its command: "" (NAMED), "p" (PATTERN) or "s" (SHARDED).
-`Channels` is the node's register of subscribers, and delivers the published messages.
 """
 
 from __future__ import annotations

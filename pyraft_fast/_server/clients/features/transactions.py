@@ -11,8 +11,7 @@ client's earlier commands, and blocks the connection until it is answered.
 As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
 one conditional command in the log (see `watches`). So does one that would fill a whole batch.
 
-`multi` creates the `Transaction`, and the dispatcher then passes each command to `accept`. `_exec`
-starts it in one of four ways, and the answers are collected in `out`:
+EXEC starts a transaction in one of four ways:
 
     conditional             `watching` logs it, calls `encode` for each answer, and delivers one
                             result: an empty list, or nil if a watched key has changed
@@ -20,8 +19,7 @@ starts it in one of four ways, and the answers are collected in `out`:
     only reads, pipelined   the connection queues it as one read, whose handler is `run_reads`
     only reads, otherwise   likewise, but the transaction itself is that read's requester
 
-To the connection, all of it is one command. `connection.expect(1)` makes it await that one reply,
-where the proposer or the reader has not already done so.
+To the connection, all of it is one command with one reply.
 """
 
 from __future__ import annotations

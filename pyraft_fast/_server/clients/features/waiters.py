@@ -17,22 +17,8 @@ Each run of the command is an *attempt*. A handler that finds nothing returns a 
 Unlike in Redis, time passes during attempt 2. A client of another node may take x first, or A may
 time out or disconnect. `Waits._tried` deals with those cases.
 
-A `Wait` has the `keys`, the timeout in `seconds`, and the answer on a timeout (`otherwise`).
-`takes` says that the command consumes elements, and callers with the same `share` compete for them.
-`room` counts the callers that a key can satisfy. `words` replaces the command for later attempts,
-and `revise` adapts it to the data before each one.
-
-`Waits.begin` makes a `Waiter`, and `_try` starts each attempt. The replica applies every entry
-between `start_tracking` and `stop_tracking`, and passes the changed keys to `touched`, which starts
-further attempts. A wait stops in one of three ways:
-
-    end         answers at once; if an attempt in flight then takes an element, that is put back
-    dismiss     lets a write in flight finish first, and prefers the element that it finds
-    pause       leaves the queues without an answer, until `resume`
-
-A write is tried as a no-op, without the log, while its command's `noop_score` is at least
-NOOP_SCORE_MIN. We set that score to steer each attempt. `reader.sample_noop` tries a command on the
-local data without changing them, and lowers the score if it would take something.
+A write is tried as a no-op, without the log, while its command's `noop_score` is high enough. We
+set that score to steer each attempt.
 """
 
 from __future__ import annotations

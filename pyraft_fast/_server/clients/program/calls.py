@@ -15,14 +15,6 @@ a snapshot is loaded. A call that finds its queue full is refused.
 A caller must not share objects with the stored data, so `handed_out` copies each answer. A reply
 that exists only in RESP is returned in the form of `node.request` (`as_bypass`), and RESP's nil
 array becomes None.
-
-The applier or the reader gives the answer to `Call.deliver`. At the end of the turn, `proceed`
-calls `finish`, which completes the future. A blocking command is finished at once, with a future of
-its own that the caller's then follows. Its attempts come back here through `resume`.
-
-A write is tried as a no-op while its command's `noop_score` is at least NOOP_SCORE_MIN.
-`proposer.delegate()` lends an idle proposer to the program's threads for one write, and
-`send_direct` succeeds only during such a loan.
 """
 
 from __future__ import annotations

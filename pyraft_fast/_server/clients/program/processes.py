@@ -4,11 +4,6 @@ A server such as gunicorn runs the program in several processes, but only one pr
 node. The others send their calls over a Unix socket, and each becomes a `Call` like those of this
 process. Calls are numbered, so answers may return in any order. `_calling.process_frames` defines
 the messages.
-
-A request is `[kind, number, envelope, words, option]`, where the kind CALL means a machine's call,
-or `[INTEREST, number, is_paused, is_abandoned]`. An answer is `[kind, number, value]`. PLAIN has a
-machine's answer, OBJECTS any other with its Python types, and RESP one that cannot be packed.
-LEAVING is an ERROR which tells the worker to retry once another process runs the node.
 """
 
 from __future__ import annotations
@@ -95,8 +90,7 @@ class ProcessCall(Call):
         return self.future
 
     def answer(self, value: object) -> None:
-        # A command that blocks answers with a future. `follow` links ours to it, and `late_answer`
-        # converts the eventual reply into a value for Python callers.
+        # A command that blocks answers with a future, which ours then follows.
         if isinstance(value, Future):
             self.interest().follow(value, late_answer)
             self.future.add_serving_callback(self._unblocked)
