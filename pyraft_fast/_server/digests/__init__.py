@@ -16,15 +16,6 @@ Terms
 - The *mode* is the value of `--digests`. Mode `sampled` takes all outcomes, and samples every 16th
   entry. Mode `all` samples every entry, and delays replies until a majority agrees. Mode `off`
   compares nothing.
-- A *note* is a message between serving processes, which bypasses the log and may be lost.
-  `send_note("", ...)` sends one to all other members. A *report* is a note with a node's digests.
-- A *write handler* is a function of the user's program that every node runs for a logged command.
-  A *machine* is a class of that program whose fields are replicated.
-- The *applier* runs the committed entries. A node *stalls* when it stops applying them, to wait for
-  other code or another node's data (`upgrades.apply_stall`).
-- An *incarnation* identifies one set of a node's files. A node that starts empty gets a new one.
-- `store.level` is the *agreement level*, the version of the built-in behaviour that all nodes
-  follow. The constants in `rules` are the levels at which features begin.
 
 Modules
 -------
@@ -44,7 +35,6 @@ Rules
 -----
 - Every node decides for itself whether it differs. The leader's data have no special weight here.
 - Before a turn sends replies, it writes its outcomes and compares the reports that have arrived.
-  A *turn* is one iteration of the serving loop.
 - A node sends no report while its data hold part of a snapshot or of an entry (`is_partial`).
 - A lost report only delays a comparison, because the sums in the next one cover the same entries.
 """

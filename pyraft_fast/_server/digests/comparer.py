@@ -9,13 +9,7 @@ not applied yet wait here, and those too old to compare are ignored. A differenc
 until a repair, until the other node leaves, or until our sums agree from the same starting index.
 
 A *sum* adds up a node's digests since some index (`running_digest`), so equal sums vouch for all
-the digested entries in between. A single digest can only prove a difference. `RunningDigest.index`
-is our last applied entry. Its `at(index)` returns our sums as they were at that entry, and
-`digest_of(index)` the digest of a sampled entry. Both return None if they do not know.
-
-The first half of this module defines the three notes about digests, and their encoding. In the
-second, the monitor feeds the comparer through `members`, `receive` and `applied`, and then asks for
-its conclusions.
+the digested entries in between. A single digest can only prove a difference.
 """
 
 from __future__ import annotations

@@ -2,29 +2,12 @@
 
 `RunningDigest` computes this node's digests, and `DigestComparer` compares them. This module adds
 the messages and the timers. When it learns of a difference, it starts a search for the culprit and
-tells `_server.repair`, which may call back:
+tells `_server.repair`, which may hold the clients, have us compare afresh, or stop this node.
 
-- `hold`, to *hold* the clients: none is served until a majority has confirmed this node's data;
-- `forget`, to compare afresh after a repair;
-- `halt`, to stop this node with a message that names the entry and the command.
-
-The replica calls `turn` after it has applied entries, `receive` for each note, `members` for each
-new membership, and `tick` every second. New information leads to `_changed`, which acts on it.
 
 Two things can be held, independently of each other. *Clients* are held after a difference: while
 our `is_undecided` is set, the replica admits no commands on the data. *Replies* are held routinely,
 but only in mode `all`: the `holder` keeps each until a majority agrees up to its entry.
-
-We ask the comparer these questions:
-
-    differing()        which nodes differ from us? Each one's `differs` is the first known index.
-    agreed()           up to which index is a majority known to have our data?
-    is_undecided()     does a voter differ, with no majority known to be on our side? Unlike our
-                       flag of that name, this does not imply that clients are held yet.
-    is_asked_for_all   is any node, including this one, in mode `all`?
-
-`peers` only remembers, for `_server.repair`, how far each node has reported and whether it is
-*stuck*, which means that it waits for the others to decide whose data count.
 """
 
 from __future__ import annotations
@@ -144,9 +127,7 @@ class DivergenceMonitor:
                 comparer.applied()
 
             # If any node is in mode `all`, its replies wait for our report, so we send it at once.
-            # Otherwise one report covers all entries of REPORT_SECONDS. `fresh` holds the digests
-            # of the sampled entries that we have not reported yet, and `has_new_outcomes` says that
-            # outcomes have changed our sum since the last report.
+            # Otherwise one report covers all entries of REPORT_SECONDS.
             if comparer.is_asked_for_all or (running_digest.fresh and self._is_due()):
                 self._send_report()
             elif (

@@ -10,31 +10,16 @@ Handlers written for pyraft often call `time.time()`, and their node must still 
 So a single node merely warns if a handler may be the cause, and no file of the program has changed.
 This exception does not apply with `--on-divergence stop`, or under `pyraft-fast dev`.
 
-`pyraft-fast dev` is the development mode, which restarts the nodes after each edit. There the
-records have a second use: an edited handler may replay the log for as long as its outcomes match
-them. `Chooser.set_comparing` turns that on and off.
+Under `pyraft-fast dev`, which restarts the nodes after each edit, the records have a second use: an
+edited handler may replay the log for as long as its outcomes match them.
 
 An outcome consists of two digests: `machines` for the commands of machines, and `keys` for all
 others. A record also names the index of the record before it, and so states that the entries in
 between had no outcome. A missing record only leaves its entries unchecked, so disk errors are
 logged and never stop the node. `_storage.outcomes` has the file format.
 
-`Versions` chooses the code for each logged command. We ask it these questions:
-
-    mine.offers   which write commands does this program have?
-    used          which of them has the log run since the newest snapshot?
-    accepted      which run with newer code than the log was written with?
-    on_trial      which run with an edit that may be harmless, as long as their outcomes match?
-    may_accept    has an operator allowed the results to change?
-    has_others    does the cluster have other members?
-
-The replica calls `open` when consensus has started. The applier then calls `skip_to` after loading
-a snapshot, and `check` after an entry. Each turn calls `write` before it sends replies, so a reply
-does not leave before its record is in the file. `tick` runs every second.
-
-`ProgramFiles` keeps checksums of the program's modules in the node's folder. `read` loads those of
-the previous run, `loaded` computes and caches ours, `changed` names the modules that differ, and
-`record` replaces the stored checksums with ours.
+Each turn calls `write` before it sends replies, so a reply does not leave before its record is in
+the file.
 """
 
 from __future__ import annotations

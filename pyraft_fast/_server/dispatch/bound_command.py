@@ -65,9 +65,7 @@ class BoundCommand(Signature):
         self.is_machine = False
         self.is_built_in = False  # True for a logged command that runs only our own code
 
-        # A *no-op* is a write that would change nothing, such as SETNX of an existing key. This
-        # function returns its answer without the log, or NotImplemented. `reads.reader` keeps the
-        # score by which it guesses whether that is worth trying.
+        # Returns the answer of a no-op without the log, or else NotImplemented (`reads.reader`).
         self.noop: Callable[[Any, Any], Any] | None = None
         self.noop_if: Callable[[Any], bool] | None = None  # which calls may be no-ops, if not all
         self.noop_least = 0  # calls with fewer words never are

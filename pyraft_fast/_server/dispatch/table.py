@@ -12,31 +12,9 @@ a sharded cluster, for keyspace events, and for the checks on a program's code. 
 changes, all caches are cleared. They are keyed by the name as typed, which saves a `lower()` per
 command.
 
-Specs
------
-    source              who wrote it: BUILT_IN, a program's HANDLER, or else a machine
-    logged, local       it is a write; it runs at once on this node. With neither, it is a read
-    is_wrapper          it is a program's handler that wraps a built-in one
-    follows_select      it works in its client's database, rather than in database 0
-    in_callers_database a handler's author has asked for that (True), or has not said (None)
-    idle, weigh         the functions that become a command's `noop` and `estimate_reply`
-    applied             if set, the log runs this in place of `function`
-
 A *data handler* is a program's read or write. With several groups, it is *confined*: it may use
-only keys in the slot of its arguments. The `confined_for_...` functions adapt its spec to that. A
-slot may move while a command waits, so `slot_checked` makes it check its slot again as it runs.
-`router.state` is None unless the node is in a group.
-
-Versions
---------
-`Versions` knows the agreement, and which commands the other nodes have:
-
-    dispatch    returns the function that the log will run for a new write, or its refusal
-    logged      returns the function that is agreed at this point of the log, or None if we lack it
-    need        returns None if a level is in force or has now been proposed, and else the refusal
-
-`DispatchTable.version` is unrelated: it counts how often all caches were cleared. A lookup notes it
-first, so that `_cache` can drop a result that another thread has outdated meanwhile.
+only keys in the slot of its arguments. A slot may move while a command waits, so the command checks
+its slot again as it runs.
 """
 
 from __future__ import annotations
@@ -108,9 +86,8 @@ NameT = TypeVar("NameT")
 class DispatchTable:
     """Cached commands by target and name.
 
-    A *worker* is a table of handlers, and a *target* is a number that names a worker and a
-    database. Target 0 is the main worker in database 0. Its caches are `known` for connections,
-    `for_calls` for other callers, and `logged` for the log.
+    A *worker* is a table of handlers. Target 0 is the main worker in database 0. Its caches are
+    `known` for connections, `for_calls` for other callers, and `logged` for the log.
 
     Built-in commands are bound once for each database, and so are handlers with
     `@callers_database`. A program's other commands use target 0. In the log, `answer_machine_write`
@@ -155,7 +132,9 @@ class DispatchTable:
         self._logged_by_target: dict[tuple[int, str], BoundCommand] = {}
 
         self._watched: dict[int, Worker] = {}  # the tables whose changes we hear of, by offset
-        self.version = 0  # grows with every change of a table
+        # Grows whenever all caches are cleared. A lookup notes it first, so that `_cache` can drop
+        # a result that another thread has outdated meanwhile.
+        self.version = 0
         # It tells the parser and the log's decoder which words may stay raw.
         self.value_filter = ValueFilter(self._values_of, SYSTEM_TARGET, EXEC)
         self.router = Router(host.store, host.command_gate, self._changed)

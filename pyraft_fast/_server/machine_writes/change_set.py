@@ -1,4 +1,4 @@
-"""Applies a *change set*, an entry that has nothing but calls to machines, from its results alone.
+"""Applies a change set, an entry that has nothing but calls to machines, from its results alone.
 
 The results hold all that a node needs: each call's changes and answer, and the RAFT.ONCE number
 that it uses up. So only a caller's own node decodes the commands, and even that leaves their lists

@@ -4,9 +4,6 @@ Calls run in the serving thread, which also has to answer clients and apply the 
 time slices. A slice ends only between two calls, and a slow batch goes on after a short break. Its
 results are proposed together, when the last call has run. Stopping a single call that takes too
 long is the job of `_server.time_limits`.
-
-While `is_busy`, the replica calls `run` whenever it has applied entries. It calls `wake` when the
-node may have become able to run calls.
 """
 
 from __future__ import annotations

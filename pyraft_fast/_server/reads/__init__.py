@@ -3,14 +3,13 @@
 Any node may be behind, and even a leader may have been replaced without knowing it. So a read first
 waits until the data are as current as its *read level* asks:
 
-    linearizable   for a *round*: the leader confirms its commit index with a majority (Raft's
-                   ReadIndex), and this node applies the log up to there
-    lease          not at all while a *lease* holds, a time in which no other leader can be elected
+    linearizable   for a round, and until this node has applied the log up to the round's index
+    lease          not at all while a lease holds
     max age        not at all if a recent round has been confirmed
     local          never
 
 `queue` requests the rounds, and confirms the groups of reads that share them. `reader` then runs
-each read, once all earlier commands of its *requester* (a connection or a call) are answered. Both
-run in the serving thread. A read never changes the data: it hides expired keys, by a time that
-comes from the cluster, and leaves their removal to the log.
+each read, once all earlier commands of its requester are answered. Both run in the serving thread.
+A read never changes the data: it hides expired keys, by a time that comes from the cluster, and
+leaves their removal to the log.
 """

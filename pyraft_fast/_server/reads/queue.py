@@ -16,14 +16,7 @@ Four kinds of reads need no round:
 Age is measured after the read has arrived, by the *steady* clock, which is monotonic and keeps
 running while the host is suspended. So a process that was paused errs on the safe side.
 
-Consensus answers a request for a round with a record in the ring, READ or READ_FAILED. The applier
-passes those to `came_back` and `failed`, and reports its progress to `entry_applied`. Confirming a
-group wakes its requesters, which then run their reads, or fail them if the group has an `error`.
-
-Each read level is served by a `ReadMode`: `strict` (linearizable), `leased`, `local`, or one for a
-maximum age. If its `is_current()` is true, a read joins its group `at_once`, which is always
-confirmed. Otherwise the read joins the `open` group of one of two `Rounds`, `linearizable` or
-`lease`. A "group" in this module is never a Raft group.
+A "group" in this module is never a Raft group.
 """
 
 from __future__ import annotations

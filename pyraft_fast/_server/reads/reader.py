@@ -5,10 +5,9 @@ A read that follows a write in the open batch *piggybacks* on that batch, and th
 requester is woken and calls `run_reads`. The lock, the time and the prefetching of keys are then
 set up once for all of its reads. Each is still counted and timed by itself.
 
-A *no-op* is a write that would change nothing, such as SETNX on a lock that is taken. It can skip
-the log. It travels like a linearizable read, and the command's `noop` function computes its answer.
-If that returns NotImplemented, the write goes through the log after all, along with the commands
-behind it.
+A no-op, such as SETNX on a lock that is taken, can skip the log. It travels like a linearizable
+read, and the command's `noop` function computes its answer. If that returns NotImplemented, the
+write goes through the log after all, along with the commands behind it.
 
 A wrong guess costs an extra round, so each command keeps a score. We sample its writes until 16 in
 a row were no-ops, and then treat all as no-ops. Each wrong guess cancels 16 right ones.

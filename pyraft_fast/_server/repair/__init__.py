@@ -3,8 +3,8 @@
 Suppose a handler stores 80 on node 3, and 99 on nodes 1 and 2. `_server.digests` notices that.
 Replaying the log would not help, so node 3 needs a snapshot, and all must agree on whose:
 
-1. Node 3 sees that it is outvoted, and *holds* its clients: it serves none until a majority
-   confirms its data.
+1. Node 3 sees that it is *outvoted*: the voters that may still agree with it are no majority. It
+   *holds* its clients, which means that it serves none until a majority confirms its data.
 2. Node 1 proposes a *declaration*, a log entry that says that its own data count (`repair.py`).
 3. Each node applies it. Nodes 1 and 2 write a snapshot. Node 3 *stalls*: it stops applying the log.
 4. Node 3 fetches a snapshot (`reload.py`), and serves again when its digests agree.
@@ -15,20 +15,6 @@ another outcome (`upgrades.apply_stall`).
 The handler or script that differed first is the *culprit*. A declaration may *suspend* it, so that
 its calls fail instead of causing one repair after another. Suspensions and the count of repairs are
 replicated state (`_store.repairs`).
-
-Other terms:
-
-- *Digests* are hashes of the changes that entries make. The `monitor` exchanges them and holds the
-  clients, its `comparer` knows who differs, and its `search` looks for the culprit.
-- A node is *outvoted* when the voters that may still agree with it are no majority.
-- A *note* is a message that bypasses the log and may be lost. `send_note("", ...)` goes to all.
-- A stall has a `CannotApply` error. With `is_begun`, its entry has already changed the data, and
-  with `is_applied` the entry has run to its end.
-- `versions.announcer.mine.offers` are the write commands of this node's program.
-- `store.level` is the *agreement level*, the version of the built-in behaviour that all nodes
-  follow. The constants in `rules` are the levels at which features begin.
-- A node `is_current` once it has caught up with the log.
-- `pyraft-fast dev` is the development mode, which restarts the nodes after each edit.
 
 Both modules run in the serving loop's thread, and keep these rules:
 

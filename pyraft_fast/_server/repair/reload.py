@@ -11,17 +11,12 @@ becomes the source for the others. It does so:
 - with an operator's consent (RAFT.ACCEPT or `--accept-changes`), if the log now has other results
   than those that were acknowledged.
 
-Every step begins in `poll`, which calls `_fetch` if there is a source, and otherwise
-`_wait_for_source` and then `_choose`. `_peers.sources(index)` lists the nodes that have lately
-reported digests up to that entry. `_peers.stuck(voters)` has their `Stuck` notes, which expire
-after half a second, so each poll repeats ours. A note has the entry, an address and a *rank*:
+A `Stuck` note soon expires, so each `poll` repeats ours. It has the entry, an address and a *rank*:
 
     CANNOT_GO_ON    the node lacks the handler, or has stopped in the middle of the entry
     NEEDS_CONSENT   it could go on with its own data, if an operator allows that
     MAY_GO_ON       it could, and has `--accept-changes`; or it runs under `pyraft-fast dev`, and
                     has never run the entry (`may_take_new_code`)
-
-In a `CannotApply`, `name` is the missing handler, if any, and `cure` is advice for the operator.
 """
 
 from __future__ import annotations

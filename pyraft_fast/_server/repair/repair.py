@@ -10,22 +10,6 @@ Any voter declares if the leader has not done so in time. The first entry takes 
 that applies it checks whether it has the declared data. If not, it keeps a snapshot for inspection,
 and stands still until it has loaded them (`reload`). Snapshots carry the digest sums, so data from
 a wrong source show up as another difference.
-
-The replica calls `begin` once, and `second_passed` every second. The monitor calls `differs`, which
-leads through `_check` to `_declare`. When the entry is applied, `_repairs`, the replicated record
-of repairs, suspends the culprit if that is due, and calls `_on_entry`, which leads to `_applied`.
-
-We rely on these parts of `_server.digests`:
-
-    comparer.differing()      the nodes whose data differ from ours
-    comparer.agreed()         the index up to which a majority is known to have our data
-    comparer.is_undecided()   a voter differs, and no majority is known to be on our side
-    monitor.is_undecided      clients are held; the monitor ends that when a majority confirms us
-    monitor.hold(is_wrong)    holds the clients; with `is_wrong`, it also drops unsent replies
-    monitor.tick()            sends our digests to the others now
-    monitor.forget()          drops the known differences, and compares afresh from this entry
-    monitor.halt(...)         stops this node, and leaves a file that keeps it from starting again
-    monitor.search.names      the commands that differ in the first differing entry, once found
 """
 
 from __future__ import annotations
@@ -73,7 +57,6 @@ class Repair:
     - *Due:* since `_due_at`, this node's data could be declared. After a short wait it proposes
       that, and repeats the proposal until some node's declaration is applied.
     - A declaration counts only with the next number and before its deadline, so just one applies.
-    - A node answers no client from data that a declaration has overruled.
     """
 
     def __init__(

@@ -13,9 +13,6 @@ not *fit* to lead, however, and says so in the `Candidacy` that goes with each r
 
 In a status, `last` is the end of this node's log, `stable` the last entry on its disk, and `commit`
 its commit index. `wal.groups` counts the finished writes to the log file.
-
-Each second, `status_requested` is called when consensus is asked, and `second_passed` when it
-answers. If it hangs, only the first is called, which is how we notice.
 """
 
 from __future__ import annotations

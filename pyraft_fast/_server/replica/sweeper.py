@@ -1,7 +1,7 @@
 """Fails the commands that are overdue.
 
 A timer for each command would be expensive. Instead, a part calls `sweep_soon` when something
-begins to wait. A *sweep* then fails the overdue commands every 50 ms, until nothing is pending.
+begins to wait. A sweep then fails the overdue commands every 50 ms, until nothing is pending.
 
 A command should time out only if the cluster makes no progress. So its time starts again if this
 node was itself held up, as by a slow handler, or is working through a backlog.

@@ -179,8 +179,7 @@ class Turn:
         # Start the work that the new entries have made due.
         if self._machine_writes.is_busy:
             self._machine_writes.run()
-        # `store.removed` counts expired keys, and `expiry.removed` is the count that `expiry` last
-        # saw. An entry removes only so many expired keys, so another entry may be needed now.
+        # An entry removes only so many expired keys, so another entry may be needed now.
         if self._applier.index != index and self._store.removed != self._expiry.removed:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:

@@ -15,11 +15,6 @@ file format. A snapshot is made in four steps:
 older files with one. All of this runs in the serving loop's thread, except for the child and the
 threads that verify or copy a file.
 
-The *applier* runs the committed entries, and counts them. The *dispatch table* finds the function
-for a command, and keeps statistics of its calls. *Handlers* are the commands that the user's
-program adds. A *repair* replaces the data of a node that differs from the others. Our `Future`
-takes either a result or an error through `set`.
-
 Two rules apply to the child:
 
 - The fork runs no fork handlers of C libraries, because one of them could hang the program

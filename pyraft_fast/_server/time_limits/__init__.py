@@ -2,28 +2,24 @@
 
 The problem
 -----------
-A *machine* is a user's class with replicated fields, and a *call* runs one of its methods. Writes
-run on the leader before they are logged (`_server.machine_writes`), and nodes send them again to
-each new leader. So a call that loops forever, or crashes in a C library, would cost one leader
-after another. A client that retries a bad read would do the same. The aim is that such a call costs
-at most one node, once, while a call that is merely slow still gets through.
+The writes of machines run on the leader before they are logged (`_server.machine_writes`), and
+nodes send them again to each new leader. So a call that loops forever, or crashes in a C library,
+would cost one leader after another. A client that retries a bad read would do the same. The aim is
+that such a call costs at most one node, once, while a call that is merely slow still gets through.
 
 Nothing here is needed to keep the data right. A write stores nothing until its result is committed,
 so it can be stopped at any point.
 
 Who can act
 -----------
-A node is two processes. The *serving* process runs the program's code, in the thread that also
-serves clients. The *consensus* process runs Raft, and sends heartbeats even while the other hangs.
-So Raft alone would never replace such a leader. There are three observers:
+The program's code runs in the thread that also serves clients. The consensus process sends
+heartbeats even while that thread hangs, so Raft alone would never replace such a leader. There are
+three observers:
 
 - The *watchdog* is a thread of the serving process. It can act unless the call keeps the GIL.
-- The consensus process polls the *mark*, a small mapped file that names the running call. It tells
-  the other nodes of a call that lasts or has crashed (`_consensus.call_watch`). A node that
-  restarts finds the mark too.
+- The consensus process polls the mark. It tells the other nodes of a call that lasts or has crashed
+  (`_consensus.call_watch`). A node that restarts finds the mark too.
 - Other nodes notice that their writes make no progress.
-
-Nodes tell each other with *notes*, which are messages outside the log and may be lost.
 
 A write that goes wrong
 -----------------------
@@ -56,15 +52,6 @@ A machine's read is interrupted after `--read-timeout`, which is off by default.
 only logged, and never interrupted: its write runs on every node, and each would stop at another
 point. The same goes for a machine's read inside such a write.
 
-The modules
------------
-They run in the serving thread, except for the watchdog and for reads in a program's own threads.
-
-    call_supervisor   wraps every call: it sets the mark, and sends suspects to trial
-    watches           the state that a running command shares with the watchdog
-    watchdog          the thread that logs and interrupts
-    suspects          which calls need a trial, and with which time limit
-    trials            the forked children
-    read_suspects     suspects and trials for reads
-    leader_watch      how other nodes replace a leader that runs no writes
+Everything here runs in the serving thread, except for the watchdog and for reads in a program's own
+threads. Start reading at `call_supervisor`.
 """

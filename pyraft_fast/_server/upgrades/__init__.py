@@ -13,23 +13,13 @@ its commands mean. We call that the *agreement* (`_store.agreement`). It has two
   *states* it with `@version(2)`, or *fingerprints*, which are checksums of the handler's source,
   identify it. The writes of machines need none: one node runs them, and the log holds the results.
 
-A *write handler* is a function that every node runs for a logged command. A *machine* is a class of
-the program whose fields are replicated, and its commands have names such as `orders.add`. A
-*migration* converts a machine's data to the next version of its class.
-
-A *worker* is a table of handlers. The main one has the *offset* 0, and others have the distance of
-their port from the node's. The agreement lists a command under its *key*: "pay", or "2:pay" for
-worker 2. A logged command's *target* is 0, -1, -2 ... for the main worker in database 0, 1, 2 ...,
-SYSTEM_TARGET (1) for the commands that nodes write themselves, and otherwise a worker's offset.
-
-The *log's clock* is the time that entries carry. `pyraft-fast dev` is the development mode, which
-restarts the nodes after each edit.
+The agreement lists a command under its *key*: "pay" in the main handler table, or "2:pay" in that
+of the worker whose port is 2 above the node's.
 
 How an agreement comes about
 ----------------------------
 1. Each node lists the versions that it can run, which are its *offers* (`programs.py`).
-2. It announces them every second in a *note*, a message that bypasses the log and may be lost. The
-   others remember the newest one (`peers.py`).
+2. It announces them every second in a note. The others remember the newest one (`peers.py`).
 3. The leader picks a version of each handler that all running nodes offer (`agreement.py`), and
    proposes the result. A handler that has no such version is refused.
 4. From that entry on, all nodes run the agreed version.

@@ -1,14 +1,7 @@
 """The rules by which nodes agree on their program's commands. This module does no I/O.
 
-Every node announces the versions of each write command that it can run, preferred version first. A
-command is usable if all nodes share a version. The leader proposes the result as an agreement
-(`_store.agreement`).
-
-The leader calls `next_agreement`. That decides on each command in `_next_version`, which compares
-the agreed version with the best one that the active nodes share (`common`). `encode` and `decode`
-define the note in which a node announces its offers.
-
-For example, with the versions that three nodes offer for one handler:
+A command is usable if all nodes share a version of it. For example, with the versions that three
+nodes offer for one handler, preferred version first:
 
     node a   node b   node c    the agreement holds
     2, 1     1        1         version 1

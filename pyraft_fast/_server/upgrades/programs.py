@@ -8,9 +8,7 @@ The agreement may name another version of a handler than the newest, so a node o
 
 If an entry needs a version that is not among them, applying it raises `CannotApply`.
 
-A `HandlerVersion` has four fingerprints: `code`, `reach`, `source` and `named_source`. Each came
-with a higher level and is more exact. We compute them all, since the cluster may be at any level.
-`declared(function)` returns the options that our decorators have recorded on a function.
+We compute all four fingerprints of a version, since the cluster may be at any level.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Finds the node that should run a batch while the members have different classes for a machine.
 
-Normally the leader runs all writes of machines, in its *write pipeline*. A *batch* is a group of
-such calls from one node. Suppose a new release of the program adds the field `paid` to `Order`, and
-the leader still has the old class. It cannot know whether a write should keep `paid` or reset it.
-So the pipeline hands that batch to a node that has the new class, and asks this module which one.
+Normally the leader runs all writes of machines. Suppose a new release of the program adds the field
+`paid` to `Order`, and the leader still has the old class. It cannot know whether a write should
+keep `paid` or reset it. So the pipeline hands that batch to a node that has the new class, and asks
+this module which one.
 
 To find out, members whose classes differ send each other an *outline*, which lists their fields and
 writes. They do so every second, and at once after a change. `PeerReleases` compares the outlines

@@ -7,16 +7,9 @@ tells every node to skip the copy.
 
     open ─► unsent ─► sent, with a number ─► applied: its requesters get their replies
 
-A *requester* is a connection, a transaction or a call from the program. A *session* is the series
-of batches that this node gives to one run of its consensus process.
-
 After a change of leader, the pending batches are sent again. If the consensus process dies, the
 writes that it was given get UNCERTAIN, and a new session begins. Entries that must not wait behind
 clients' writes, such as a repair, belong to no session.
-
-A read that follows its requester's write in the open batch *piggybacks*: it runs when that batch is
-applied. It is linearizable, because the batch is proposed after the read has arrived. A write that
-follows unanswered reads pulls them into the batch, ahead of itself.
 
     propose     fills, sends, resends and times out batches
     batches     the open and the sent form of a batch

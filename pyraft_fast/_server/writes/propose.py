@@ -16,7 +16,8 @@ shared memory until consensus takes it (`_growing`, `_try_append`).
 Reads in a batch
 ----------------
 A client that sends `SET a 1` and `GET a` together should not wait for two round trips. So the GET
-*piggybacks* on the batch: it stays out of the log, and runs on this node right after the SET.
+*piggybacks* on the batch: it stays out of the log, and runs on this node right after the SET. That
+is linearizable, because the batch is proposed after the read has arrived.
 
 Other reads are queued in their requester, and wait for a round. If `GET a` waits there and
 `SET a 2` follows, the SET might be applied first, and the GET would see it. So a write moves its

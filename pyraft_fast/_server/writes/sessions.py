@@ -1,8 +1,8 @@
 """Lets each batch take effect once and in order, however often it is in the log.
 
-A session is named by its node's *incarnation*, a random number drawn when the node created its
-files, and a *start* number, which grows with each start of its consensus process. Its batches are
-numbered from 1. An entry takes effect only if it continues its session, or begins a newer one:
+A session is named by its node's incarnation and a *start* number, which grows with each start of
+its consensus process. Its batches are numbered from 1. An entry takes effect only if it continues
+its session, or begins a newer one:
 
     start, batch   4, 1    4, 3   4, 2    4, 2        4, 3    5, 1    4, 4
     verdict        FRESH   GAP    FRESH   DUPLICATE   FRESH   FRESH   STALE
