@@ -16,6 +16,7 @@ Terms
 - The *mode* is the value of `--digests`. Mode `sampled` takes all outcomes, and samples every 16th
   entry. Mode `all` samples every entry, and delays replies until a majority agrees. Mode `off`
   compares nothing.
+- A *report* is a note with a node's digests.
 
 Modules
 -------

@@ -4,7 +4,6 @@
 the messages and the timers. When it learns of a difference, it starts a search for the culprit and
 tells `_server.repair`, which may hold the clients, have us compare afresh, or stop this node.
 
-
 Two things can be held, independently of each other. *Clients* are held after a difference: while
 our `is_undecided` is set, the replica admits no commands on the data. *Replies* are held routinely,
 but only in mode `all`: the `holder` keeps each until a majority agrees up to its entry.
