@@ -132,7 +132,6 @@ class AsyncConnection(asyncio.BufferedProtocol):
             self._timer = self._loop.call_later(min(left, self._silence), self._check_silence)
 
     def finish(self) -> None:
-        """Close the connection once all pending replies have arrived."""
         self._is_draining = True
         if not self._waiting:
             self.close()

@@ -25,7 +25,6 @@ class CommandCall:
     def __init__(self, values: tuple[object, ...]) -> None:
         self._name = words_of(values[:1])[0].lower()
 
-        # Data commands, such as SET and LPUSH, are the built-in ones that Lua scripts may call.
         self._is_data_command = is_callable_from_script(self._name)
 
         # `words_of` turns arguments into text, and refuses a bool. A handler may well have a

@@ -112,7 +112,6 @@ def failure_of(
     if kind is None:
         return ReplyError(str(reply))
 
-    # `read_failure` finds the name and the text in "handler 'x' failed: KeyError: 'a'".
     raised = read_failure(message) if kind is CommandError else None
 
     # `blend` takes our class, its message, the candidates for the program's class, the exception's

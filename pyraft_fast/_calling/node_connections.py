@@ -187,7 +187,6 @@ class NodeConnection:
             asyncio.get_running_loop().remove_reader(self.fd)
 
     def receive(self) -> None:
-        """Read what has arrived, and answer its calls."""
         if not self._reading.acquire(False):
             return
         try:

@@ -73,8 +73,6 @@ NOT_STORED: Final = (TooLate, Forgotten, OutOfMemory, NoPerm)
 
 
 class CommandKind(NamedTuple):
-    """The properties of a command that decide how it is sent."""
-
     is_write: bool = False
     is_read: bool = False  # if neither, it may have effects but gets no envelope, like CONFIG SET
     waits: bool = False  # it may block indefinitely
@@ -88,7 +86,6 @@ READ: Final = CommandKind(is_read=True)
 
 
 def kind_of(machine: type, method: Method) -> CommandKind:
-    """How a machine's command is sent."""
     is_write = method.is_write
     return CommandKind(is_write, not is_write, method.waits, 0, True, method, machine.__module__)
 
@@ -313,7 +310,6 @@ class Operation:
         return TooLate(text)
 
     def timed_out(self, is_in_flight: bool = False) -> RaftException:
-        """The error when the time is up."""
         return self.given_up(f"got no answer within {self._seconds:g} s", is_in_flight)
 
     def given_up(self, why: str, is_in_flight: bool = False) -> RaftException:

@@ -95,14 +95,11 @@ def take_frames(pending: bytearray) -> Iterator[bytearray]:
 
 
 class FrameReader:
-    """Turns the bytes of a connection into messages."""
-
     def __init__(self, unpack: Callable[[bytearray], list[Any]] = unpack_plain) -> None:
         self._unpack = unpack
         self._pending = bytearray()
 
     def feed(self, data: bytes) -> list[Any]:
-        """The messages that are complete with these bytes."""
         self._pending += data
         messages = []
         for body in take_frames(self._pending):

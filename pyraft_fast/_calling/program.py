@@ -251,7 +251,6 @@ class ProgramSender(Sender):
 
         kind = self._kinds.get(name)
         if kind is None:
-            # A lineage holds all versions of one machine, and `shape.kind` is a version's class.
             release = machines.versions.lineages[name.partition(".")[0]].newest
             kind = self._kinds[method.name] = kind_of(release.shape.kind, method)
         call = self._new_call(words, kind, timeout, 0)
@@ -316,7 +315,6 @@ class ProgramSender(Sender):
         if spec.local or (spec.logged and target):
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
 
-        # The fields are `is_write`, `is_read` and `waits`.
         return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
 
     def _new_call(
@@ -389,7 +387,6 @@ class ProgramSender(Sender):
         sampling = self.node.engine.calls.submit(["RAFT.CLOCK"])
         call.depend_on(sampling)
 
-        # This names the thread that will answer. A wait in that thread raises instead of hanging.
         call.resolver_thread_id = sampling.resolver_thread_id
         sampling.add_done_callback(partial(self._sampled, call, sent))
 

@@ -176,7 +176,6 @@ def _migrate(machines: Machines, store: Store) -> None:
     # Levels below LEVEL_MIN take no new writes, so older data must rise to it to be migrated.
     level = max(store.level, LEVEL_MIN)
 
-    # A lineage holds all versions of one machine.
     for lineage in versions.in_order():
         for words in versions.local_entries(lineage):
             # The backup may have been made while items were being converted to a new version. That

@@ -147,7 +147,6 @@ def _which_node(folder: str, nid: str | None) -> str:
 
 
 def _confirm(nid: str, yes: bool, out: TextIO, terminal: TextIO | None) -> None:
-    """Raise StartError unless the user confirms."""
     if yes:
         return
     if terminal is None or not terminal.isatty():

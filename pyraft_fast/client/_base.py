@@ -45,7 +45,6 @@ class BaseClient:
         self._set_up()
 
     def _set_up(self) -> None:
-        """Create the fields that depend on the kind of client."""
         raise NotImplementedError
 
 

@@ -64,7 +64,6 @@ class Batches(Client):
                 pending = [at for at in pending if at not in done]
 
             if failure is not None:
-                # `pause_after` fails over if need be, and raises if it is time to give up.
                 time.sleep(operation.pause_after(failure, time.monotonic()))
         return answers
 

@@ -134,7 +134,6 @@ def identify(state: ClusterState, address: Address) -> NodeIdentity | None:
         connection.send(encode_command(["INFO", "raft", "cluster"]))
         (reply,) = connection.receive(1)
     if isinstance(reply, ReplyError):
-        # Each denial shows up in the node's ACL LOG, so do not ask again after one.
         state.binding.may_ask_info = reply.code != NoPerm.code
         return None
     return NodeIdentity.from_info(str(reply))

@@ -64,7 +64,6 @@ class AsyncClient(BaseClient):
 
         A cancelled command may or may not have taken effect.
         """
-        # `RAFT X` and `RAFT.X` are the same command, but COMMAND INFO knows only one spelling.
         if real := respelled((name, *words)):
             name, words = real[0], tuple(real[1:])
         kind = self._cluster.kind_of(name)
@@ -251,7 +250,6 @@ class ClusterSender(Sender):
             self._spawn(call, self._connect_and_send(call, key))
 
     def _refresh(self, group: ClusterState, member: Address) -> None:
-        """Refresh the list of members in the background."""
         task = asyncio.get_running_loop().create_task(self._check_member(group, member))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -282,9 +280,6 @@ class ClusterSender(Sender):
             frame = call.operation.frame(time.monotonic(), connection.is_packed)
             connection.send(frame, Attempt(call, connection.is_packed))
 
-            # `is_slow` marks a read whose earlier attempt got no reply within `silence`. The read
-            # may simply take that long, so this attempt gets all that is left of the command's
-            # `timeout`.
             if call.operation.is_slow:
                 connection.allow_silence(call.operation.left(time.monotonic()))
         except Uncertain as error:  # from `enter`; final, whereas `failed` would retry it
@@ -363,7 +358,6 @@ class ClusterSender(Sender):
     # Connections
 
     def _usable_connection(self, key: PoolKey) -> AsyncConnection | None:
-        """The shared connection, if it is open and goes to the current member."""
         connection = self._shared.get(key)
         group = key[0]
         if connection is None or not connection.is_open or connection.member != group.current:
@@ -415,7 +409,6 @@ class ClusterSender(Sender):
             if connection.cluster is None:
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)
 
-            # The result says whether the node has agreed to packed calls on this connection.
             if group.finish_handshake(member, replies, sent, received):
                 connection.expect_packed()
         except BaseException:
@@ -424,7 +417,6 @@ class ClusterSender(Sender):
         return connection
 
     async def _check_member(self, group: ClusterState, member: Address) -> bool:
-        """Return whether a node serves, by a handshake that also refreshes the list of members."""
         try:
             (await self._connect((group, False), member, self._client.silence)).close()
         except (OSError, RaftException):

@@ -248,8 +248,6 @@ class ClusterState:
         """
         cluster = self.binding.cluster
 
-        # If the login has worked before, this node may have lost its files, and its users too. So
-        # the other nodes are asked before we blame the password.
         if is_login_refused(replies):
             return None if cluster.ids else cluster
 

@@ -142,7 +142,6 @@ class Client(BaseClient):
         # commands without keys, even if its key belongs to another group.
         self._cluster.map.stays_home = True
 
-        # Find that group by asking for a command with no name and no slot.
         self._only = self._cluster.group("", None).current
 
     def close(self) -> None:
@@ -180,7 +179,6 @@ class Client(BaseClient):
     # One command
 
     def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
-        """Attempt a command until it has an answer or a final error."""
         if self._pid != os.getpid():
             self._reset_after_fork()
 
@@ -217,12 +215,9 @@ class Client(BaseClient):
 
         operation.member = connection.member
         try:
-            # This raises Uncertain if an earlier attempt may have run in another cluster.
             operation.enter(connection.cluster)
             now = time.monotonic()
 
-            # `is_slow` marks a read whose earlier attempt has timed out. The read itself may take
-            # longer than `silence`, so this attempt may use all the time that is left.
             left_seconds = operation.left(now)
             connection.set_timeout(
                 left_seconds if operation.is_slow else min(self.silence, left_seconds)

@@ -146,8 +146,6 @@ class Cluster:
         """
         versions = self.leader.node.machines.versions
         for words in versions.local_entries():
-            # `write_ahead` proposes an entry, and SYSTEM_TARGET marks it as the node's own, not a
-            # client's. Each must be applied before `local_entries` can compute the next.
             self.leader.replica.paths.proposer.write_ahead(words, SYSTEM_TARGET)
             self._settle()
 
@@ -188,7 +186,6 @@ class Cluster:
         return answer
 
     def _call(self, words: list[Any]) -> Future:
-        """Submit a machine's command, marked with the version of the caller's class."""
         return self.leader.node.machines.submit_pinned(self._submit, words)
 
     def _submit(self, words: Sequence[Any]) -> Future:

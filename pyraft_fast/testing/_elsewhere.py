@@ -87,8 +87,6 @@ class TwinProcess:
         for part in parts_of(iter(self._receive, END)):
             name, answer, held, added = unpackb(part)  # tuples in keys arrive as lists
 
-            # `held` has [key, packed value, expiry] for each changed key, and `added` has the order
-            # of new keys. `hashable` turns lists back into tuples.
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
             yield CommandResult(name, answer, found, [hashable(key) for key in added])
         self.has_unread_answer = False

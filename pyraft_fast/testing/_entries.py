@@ -55,7 +55,6 @@ class RecordedEntries:
         (here its node number), how often that node has started, and the batch's number. `kind` is
         one of `_entry.KIND_*`. Raises ConfigError if the log has grown too large.
         """
-        # `seal` encodes the entry, with its header and checksum.
         record = _entry.seal(kind, self.last + 1, term, time_ms, *session, count, payload)
         self._bytes += len(record)
         if self._bytes > LOG_BYTES_MAX:

@@ -163,8 +163,6 @@ class Recorder:
 
     def _inspect(self, key_recorder: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
         """Return the last two fields of the `CommandResult` for the command that has just run."""
-        # This gives (changed keys, keys that were only fetched), or None if the command has cleared
-        # a database or touched too many keys.
         keys = key_recorder.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []

@@ -32,7 +32,6 @@ def replay_log(
     group = Group(Timeline(), 1)
     group.timeline.running_thread = threading.get_ident()
     fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base)
-    # Scans the handlers, whose versions the log's entries refer to.
     fresh.replica.agreement.versions.refresh()
 
     # After `Cluster.upgrade`, the log builds on a snapshot, `base`. Loading that is a generator,

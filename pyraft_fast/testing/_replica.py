@@ -132,8 +132,6 @@ class SimulatedCalls(EngineCalls):
         if name == "changes" and not replica.role.serving and self._replica.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
 
-        # Only commands can block, so wrap the function in one. It accepts from 1 to UNLIMITED
-        # words, and ignores them.
         command = BoundCommand(
             name,
             lambda node, words: function(),

@@ -81,7 +81,6 @@ class Engine:
     # Before a start
 
     def configure(self, settings: Settings) -> None:
-        """Use these settings from the next start on."""
         self._host.store.databases.users.ask_for(settings.password)  # before any port opens
         self.settings = settings
         self.thread.configure(settings)
@@ -192,7 +191,6 @@ class Engine:
         self.thread.start(service, on_end=self.calls.refuse_queued)
 
     def _undo_start(self) -> None:
-        """Release whatever a failed start has acquired."""
         self._callbacks.stop(0)
         self._is_started = False
         self._release_resources()

@@ -365,8 +365,6 @@ class EngineCalls:
         pending = PendingRead(name)
 
         def begin(service: NodeService) -> None:
-            # Wrap the function as a command, so that it can block like any other. 1 and UNLIMITED
-            # bound its number of words, and `failures` counts its exceptions.
             command = BoundCommand(
                 name,
                 lambda node, words: function(),

@@ -59,7 +59,6 @@ class OperatorRequests:
         return self._calls.in_loop_soon(future, save)
 
     def status(self) -> Future:
-        """Ask consensus for its status, as a dict."""
         return self._ask("status")
 
     def read_entries(self, index: int) -> Future:
@@ -123,6 +122,5 @@ class OperatorRequests:
         )
 
     def _ask(self, name: str, *fields: object) -> Future:
-        """Send a request to the consensus process, and return the future of its answer."""
         future, request = Future((name, *fields)), ConsensusRequest(name, fields)
         return self._calls.in_loop_soon(future, lambda service: service.link.ask(future, request))

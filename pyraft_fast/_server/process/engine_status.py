@@ -74,7 +74,6 @@ class EngineStatus:
 
     @property
     def leader(self) -> str:
-        """The leader's id, or "" if none is known."""
         if (info := self._reported()) is not None:
             return str(info.get("leader_nid", ""))
         service = self._thread.service
@@ -82,7 +81,6 @@ class EngineStatus:
 
     @property
     def term(self) -> int:
-        """The current term, as consensus last said."""
         if (info := self._reported()) is not None:
             return int(info.get("term", 0))
         service = self._thread.service
@@ -90,7 +88,6 @@ class EngineStatus:
 
     @property
     def applied_index(self) -> int:
-        """Index of the last applied log entry."""
         if (info := self._reported()) is not None:
             return int(info.get("index", 0))
         service = self._thread.service
@@ -205,7 +202,6 @@ class EngineStatus:
         return ports.tls_context()
 
     def reset_stats(self) -> None:
-        """Zero the counters."""
         if self._thread.service is not None:
             self._thread.service.front.stats.reset()
             self._thread.service.replica.reset_stats()

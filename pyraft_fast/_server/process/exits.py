@@ -28,7 +28,6 @@ class Exit:
         self.reason = ""
 
     def begin(self) -> None:
-        """Reset for a new start."""
         self.see()
         self.status, self.reason = 0, ""
 

@@ -221,7 +221,6 @@ class GroupNode(LocalNode):
         return self.agent.change(words) if self.agent else self._service.propose(words)
 
     def figures(self) -> dict[str, object]:
-        """The figures for monitoring."""
         if self.agent is None or self.router.is_joining:
             return {}
         return TopologyView(self.agent).figures()

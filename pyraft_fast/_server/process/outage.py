@@ -24,7 +24,6 @@ class Outage:
         self._host = host
         self._send_away = send_away
         self._send_away_at = 0.0
-        # `election_ms` is the range of election timeouts, so this takes the longest.
         self._patience_seconds = ELECTIONS * settings.election_ms[1] / 1000
         self._has_served = False
         self._since: float | None = None

@@ -25,7 +25,6 @@ def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
             "--accept-unproven lets nodes connect without authentication; when all nodes have "
             "their secret or certificate, start this one without it"
         )
-    # An address with the prefix OPTIONAL is bound only if the host has it, but counts here too.
     if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
         return warnings
 
@@ -35,7 +34,6 @@ def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
             "can read and change all data. Set one with --requirepass, or keep other hosts out "
             "with --protected"
         )
-    # The port for other nodes listens only on the main address, `bind_host`.
     if not (settings.has_peer_auth or _is_private(settings.bind_host)):
         warnings.append(
             f"other hosts can reach port {settings.port + 1}, so anyone can act as a node of "

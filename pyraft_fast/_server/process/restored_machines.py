@@ -197,7 +197,6 @@ class ClassAdjuster(Adjuster):
 
     @property
     def has_work(self) -> bool:
-        """Whether the pass would change anything."""
         return bool(self.counters or self._timers)
 
     def add_machine(self, machine: str) -> None:

@@ -220,7 +220,6 @@ class NodeService:
         The program's own callbacks and tasks, which a handler may have scheduled, are only logged.
         """
         loop.default_exception_handler(context)
-        # `is_fatal` recognizes the mark that exceptions get when they leave a callback of ours.
         if "exception" in context and is_fatal(context["exception"]):
             self.crash(context["exception"])
 
@@ -234,7 +233,6 @@ class NodeService:
             self._stop.over()
 
     def apply_settings(self) -> None:
-        """Apply settings that CONFIG SET or the program has changed."""
         self.front.slow_log.choose(self.settings)
         self.front.limit_clients(self.settings)
         self.replica.settings_changed()
@@ -365,7 +363,6 @@ class NodeService:
         """A snapshot is being loaded, so subscribers will miss the entries that it covers."""
         if not self.state.started.done():
             self.loop.call_later(QUIET_LOAD_SECONDS, self._open_while_loading)
-        # This count lets the code for several groups notice that the data have been replaced.
         self.grouping.count_load()
         close_all(self.host, "this node loads a snapshot and skips the messages before it")
 
@@ -405,11 +402,9 @@ class NodeService:
     def is_in_programs_callback(self) -> bool:
         """Whether the loop is running a task or callback that a handler has left on it."""
         loop: Any = self.loop
-        # `is_in_callback` is True only inside callbacks of ours.
         return not (loop.is_in_callback or self.handling)
 
     def call(self, call: Call) -> None:
-        """Run an in-process command."""
         if self.state.is_ending():
             call.finish(refusal())
         else:
@@ -432,7 +427,6 @@ class NodeService:
         return True
 
     def propose(self, words: Words) -> Future:
-        """Propose a system command."""
         call = Call(words, SYSTEM_TARGET, Future(words))
         # If the data cannot be used now, `refusal` makes the gate answer with that error at once.
         command = system_write(words[0], refusal=self.front.gate.unavailable())
@@ -489,7 +483,6 @@ class NodeService:
         if not self.state.is_stopping:
             self.state.begin_stop()
             self.startup_access.save()
-            # `is_stopping_all` says that `pyraft-fast dev` is stopping all its nodes.
             self.is_cluster_stopping = self.is_cluster_stopping or is_stopping_all()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

@@ -44,12 +44,10 @@ class ServingThread:
 
     @property
     def running(self) -> bool:
-        """Whether the serving thread is running."""
         return not self.ended.is_set()
 
     @property
     def has_run(self) -> bool:
-        """Whether the node has ever been started in this process."""
         return self.service is not None
 
     def in_loop(self) -> bool:

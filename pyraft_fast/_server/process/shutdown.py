@@ -42,7 +42,6 @@ UNREAD_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
 
 
 def refusal() -> TryAgain:
-    """The error for a command that came too late."""
     return TryAgain("the node is stopping; the command was not executed")
 
 
@@ -259,7 +258,6 @@ class ShutdownSequence:
         if now >= self._silent_at:
             self._front.close_clients()
 
-        # `workers` has the connections from a web server's other processes.
         has_connections = bool(self._front.clients or self._front.workers)
         if has_connections and now < self._silent_at + UNREAD_SECONDS_MAX:
             service.loop.call_later(POLL_SECONDS, self._close)

@@ -125,7 +125,6 @@ def _is_of_program(handler: object) -> bool:
 
 
 def _is_of_asyncio(handler: object) -> bool:
-    """Whether `asyncio.run` installed this handler."""
     # Its handler is a `functools.partial` of a method of `asyncio.Runner`.
     owner = getattr(getattr(handler, "func", None), "__self__", None)
     return type(owner).__module__ == "asyncio.runners"

@@ -144,7 +144,6 @@ def _failover_warnings(settings: Settings) -> list[str]:
     We do not extend their wait ourselves. Redis clients resend a write that outlasts their own
     timeout, so the operator has to raise both.
     """
-    # `election_ms[1]` is the longest election timeout.
     failover_seconds = 2 * settings.election_ms[1] / 1000  # the first vote may be split
     # Commands wait LEADERLESS_SECONDS_MAX for a leader anyway, and `--failover-wait` adds to that.
     needed_seconds = math.ceil(failover_seconds - LEADERLESS_SECONDS_MAX)
@@ -184,7 +183,6 @@ def _address_warnings(settings: Settings) -> list[str]:
 
 
 def host_of(address: str) -> str:
-    """The host in HOST:PORT."""
     return address.rpartition(":")[0].strip("[]")
 
 
@@ -242,7 +240,6 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
 
 
 def _can_bind(host: str) -> bool:
-    """Whether this host has the address."""
     try:
         family, kind, protocol, _, where = _address_info(host, 0)
         with socket.socket(family, kind, protocol) as probe:

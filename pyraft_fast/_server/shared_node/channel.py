@@ -91,7 +91,6 @@ class Channel(asyncio.Protocol):
         self._output.append(data)
 
     def flush(self) -> None:
-        """Write the queued frames now."""
         data, self._output = b"".join(self._output), []
         if data and self.transport is not None and not self.transport.is_closing():
             self.transport.write(data)

@@ -63,7 +63,6 @@ def module_globals() -> Iterator[tuple[str, dict[str, Any]]]:
 
 
 def stamp_code() -> CodeStamp:
-    """Describe the modules that this process has imported."""
     files = {}
     resolve = cache(os.path.realpath)
     for name, variables in module_globals():

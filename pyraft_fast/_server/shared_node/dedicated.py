@@ -83,8 +83,6 @@ class Request(NamedTuple):
 
 
 class Outcome(enum.IntEnum):
-    """How far the new process has come."""
-
     STARTED = 0
     NOT_IMPORTABLE = 1
     CONFIG_ERROR = 2
@@ -100,8 +98,6 @@ ERRORS: Final[dict[Outcome, type[Exception]]] = {
 
 
 class Report(NamedTuple):
-    """The answer to a `Request`."""
-
     outcome: Outcome
     reason: str = ""
 
@@ -167,7 +163,6 @@ class Launch:
         return True
 
     def stop(self) -> None:
-        """End the process, and wait for that."""
         # Signal it before hanging up, because a hangup tells a successor to start the node.
         self._process.terminate()
         self.close()

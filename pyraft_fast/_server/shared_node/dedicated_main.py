@@ -236,7 +236,6 @@ class DedicatedProcess:
             node.engine.settings.folder = self._request.folder
         self._starts[node] = start
 
-        # The engine calls `remote` to learn where a command should go, so this sees the first use.
         node.engine.calls.redirect(partial(self._start_for_use, node))
 
     def _start_for_use(self, node: SharingHost) -> RemoteEngine | None:

@@ -41,7 +41,6 @@ def is_trusted(connection: socket.socket) -> bool:
 def _pid_count(pid: int | str) -> int:
     """Return the number of nested namespaces in which a process has a pid. Raises OSError."""
     status = Path(f"/proc/{pid}/status").read_bytes()
-    # The line looks like "NSpid: 4711 1".
     return len(status.partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
 
 

@@ -196,7 +196,6 @@ class Subscriber:
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
-        """Stop sending, because the client is gone."""
         self._journal.subscribers.discard(self)
         self._task.cancel()
 

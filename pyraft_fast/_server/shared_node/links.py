@@ -37,7 +37,6 @@ class LocalLink:
         self._calls = calls
 
     def catch_up(self) -> Future:
-        """Return a future that completes when the node serves, and has every acknowledged write."""
         return self._calls.catch_up_here()
 
     async def read(
@@ -112,7 +111,6 @@ class OwnerLink(Channel):
         return request
 
     def catch_up(self) -> Future:
-        """Return a future that completes when the owner's node has every acknowledged write."""
         return self._ask("catch_up")
 
     def sync(self) -> Future:

@@ -31,7 +31,6 @@ class OwnRelease:
         self._may_abort_reload = family.must_start_quickly()
 
     def meet_owner(self) -> None:
-        """Start over with a new owner, to which the worker has just connected."""
         self._is_older = self.is_superseded
         self._is_admitted = None
 

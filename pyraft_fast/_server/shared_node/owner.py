@@ -147,9 +147,6 @@ class Owner:
             self._succession.check_worker_variables()
             self.note_reload()
 
-        # `level` is the version of the rules that the cluster follows. With `is_established`, a new
-        # worker's startup need not wait for the node. `is_superseded` says that we have met a newer
-        # release, and `is_saving` asks a worker that has said goodbye to keep waiting.
         status = {
             **self.engine.status.cluster_info(),
             "role": self.engine.status.role,
@@ -224,8 +221,6 @@ class Owner:
 
 
 class ClientChannel(Channel):
-    """The connection to one client."""
-
     def __init__(self, owner: Owner) -> None:
         super().__init__()
         self._owner = owner

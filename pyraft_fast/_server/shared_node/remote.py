@@ -218,7 +218,6 @@ class RemoteNode:
             self._link_task = self._loop.create_task(self._activate(link, on_ready))
 
     def report(self, status: dict[str, Any]) -> None:
-        """Take the owner's status."""
         self.status = status
         if status.get("is_established"):
             self.is_established = True

@@ -38,7 +38,6 @@ class Orphaned(StartError):
 def listen(folder: str, name: str) -> socket.socket:
     """Create one of the two sockets. The caller must hold the folder's lock. Raises OSError."""
     remove(folder, name)
-    # A socket's path may have only about 100 bytes, so `short_path` provides an alias.
     with contextlib.ExitStack() as undo, short_path(folder, name) as path:
         listener = undo.enter_context(socket.socket(socket.AF_UNIX))
         # `fchmod` makes the file private from its creation, and `chmod` covers the other systems.

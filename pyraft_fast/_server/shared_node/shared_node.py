@@ -220,7 +220,6 @@ class SharedNode:
             return True
 
         remote = self._become_client(connection)
-        # uvicorn gives up a reload if a worker takes 5 s to start, so its workers cannot wait.
         if self._is_dedicated and not family.must_start_quickly():
             self._wait_for_reload(remote)
         return False
@@ -329,8 +328,6 @@ class SharedNode:
                 if connection is None or peer_of(connection)[0] != family.reloader_pid():
                     return connection
 
-                # The owner is Flask's or Django's reloader, which has imported the program too. It
-                # never restarts, so it would keep the node on the old code forever.
                 rendezvous.dismiss(connection)
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
@@ -556,9 +553,6 @@ class SharedNode:
 
         def on_status(status: dict[str, Any]) -> None:
             remote.report(status)
-            # A dedicated owner may need to hear that we wait for its successor, as when one of our
-            # calls has found no node (`has_missed_node`), or that our release is older than its
-            # own.
             answer = self._release.answer(status, remote.connections.has_missed_node)
             if answer and self._link is not None:
                 self._link.send(frame(answer))
@@ -584,8 +578,6 @@ class SharedNode:
         connection.setblocking(False)
         link = self._run_in_loop(connect)
 
-        # Block until the connection ends. `ended` is the exit status and reason if the node stays
-        # down, or None.
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS

@@ -17,7 +17,6 @@ Commands = Sequence[Sequence[str]]
 
 
 def encode(*words: str) -> bytes:
-    """Encode a command as RESP clients do."""
     encoded = (word.encode("utf-8", "surrogateescape") for word in words)
     parts = (b"$%d\r\n%b\r\n" % (len(word), word) for word in encoded)
     return b"*%d\r\n%b" % (len(words), b"".join(parts))
@@ -39,7 +38,6 @@ class Client:
         self.socket.close()
 
     def send(self, *words: str) -> None:
-        """Send a command without waiting for its reply."""
         self.socket.sendall(encode(*words))
 
     def reply(self) -> bytes:
@@ -62,7 +60,6 @@ class Client:
         return body[:-2] if head.startswith("$") else head[1:]
 
     def info(self) -> dict[str, str]:
-        """Return the fields of INFO."""
         return dict(line.split(":", 1) for line in self.ask("INFO").splitlines() if ":" in line)
 
 
@@ -119,7 +116,6 @@ class EtcdGateway(Resp):
         return body
 
     def post(self, path: str, body: dict[str, str]) -> bytes:
-        """Encode one call."""
         text = json.dumps(body)
         head = f"POST /v3/{path} HTTP/1.1\r\nHost: bench\r\nContent-Length: {len(text)}"
         return f"{head}\r\n\r\n{text}".encode()

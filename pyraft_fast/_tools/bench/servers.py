@@ -55,15 +55,12 @@ class Server:
         return True
 
     def is_leader(self, index: int) -> bool:
-        """Whether a node leads."""
         return True
 
     def supports(self, workload: Workload) -> bool:
-        """Whether the server can run a workload."""
         return workload.depth == 1 or self.protocol.can_pipeline
 
     def start(self, folder: Path) -> None:
-        """Start all nodes, and wait until they serve."""
         first = free_ports(2 * self.nodes)
         self.ports = [first + 2 * index for index in range(self.nodes)]
         self._folder = folder
@@ -78,7 +75,6 @@ class Server:
         self.wait_until(lambda: all(map(self.is_ready, indexes)))
 
     def kill_node(self, index: int) -> None:
-        """Kill a node's processes with SIGKILL."""
         with uninterrupted():
             self.processes.pop(index).kill()
 
@@ -104,7 +100,6 @@ class Server:
         raise RuntimeError(f"not ready within {TIMEOUT_SECONDS} s: {reason}")
 
     def node(self, is_follower: bool = False) -> int:
-        """Return the index of the leader, or of a follower."""
         leaders: list[int] = []
 
         def has_leader() -> bool:
@@ -115,11 +110,9 @@ class Server:
         return (leaders[0] + is_follower) % self.nodes
 
     def port(self, is_follower: bool = False) -> int:
-        """Return the client port of the leader, or of a follower."""
         return self.ports[self.node(is_follower)]
 
     def pids(self) -> list[int]:
-        """Return the pids of all its processes."""
         return [pid for process in self.processes.values() for pid in process.pids()]
 
     def prepare(self, workload: Workload) -> None:

@@ -55,7 +55,6 @@ class Figure:
     nodes: int = 1
 
     def median(self, metric: str = "") -> float:
-        """Return the median of the figure's metric, or of another one that its runs have."""
         return statistics.median(run[metric or self.metric] for run in self.runs)
 
 
@@ -73,7 +72,6 @@ class Session:
     _numbers: Iterator[int] = dataclasses.field(default_factory=itertools.count)
 
     def note(self, text: str) -> None:
-        """Add a note to the report, unless it is already there."""
         if text not in self.notes:
             self.notes.append(text)
 

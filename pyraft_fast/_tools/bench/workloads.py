@@ -97,7 +97,6 @@ class Workload:
     is_on_follower: bool = False
 
     def describe(self) -> str:
-        """Return the title of its row in a table."""
         parts = [self.name, f"{self.clients} clients" if self.clients > 1 else "one client"]
         parts += [f"pipelines of {self.depth}"] if self.depth > 1 else []
         parts += ["on a follower"] if self.is_on_follower else []

@@ -67,7 +67,6 @@ class SourceWatch:
         Path(f"{self._report}{STARTED_SUFFIX}").write_text(json.dumps([self._started_ns, known]))
 
     def poll(self) -> None:
-        """Update `changed`."""
         with contextlib.suppress(OSError), self._report.open("rb") as file:
             file.seek(self._read_bytes)
             for line in file.read().split(b"\n")[:-1]:

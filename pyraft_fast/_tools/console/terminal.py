@@ -92,7 +92,6 @@ class Terminal:
 
     @property
     def is_debugging(self) -> bool:
-        """Whether a debugger has the terminal."""
         return self._prompting is not None or time.monotonic() < self._stepping_until
 
     def dismiss_debugger(self) -> None:
@@ -110,7 +109,6 @@ class Terminal:
     # Output
 
     def say(self, text: str) -> None:
-        """Write a line of `dev` itself."""
         self._write(self._styled(text, 1) + "\n")
 
     def _show_output(self, member: DevMember) -> list[str]:

@@ -20,7 +20,6 @@ class TracebackTrimmer:
         self._held: list[str] = []
 
     def feed(self, line: str) -> list[str]:
-        """Take the next line of output, and return the lines to show."""
         frame = FRAME.match(line)
         if frame and is_program_source(frame[1]):
             self._held.clear()

@@ -276,7 +276,6 @@ class Archiver:
         return archive
 
     def _tidy(self) -> None:
-        """Inspect the files, and remove the obsolete ones."""
         archive = self._inspect()
         try:
             for path in archive.obsolete(time.time(), self._keep_seconds, self._objection):
@@ -457,7 +456,6 @@ class Archiver:
         meta = write_file(incoming, pieces())
         if f"{meta.cluster:016x}" != self.cluster:
             raise StorageError("it belongs to another cluster")
-        # `marks_part` finds the item which says that a snapshot holds only one group's keys.
         if self._has_seen_groups and any(map(marks_part, read_items(incoming))):
             raise StorageError("the cluster now has groups, which cannot have an archive")
 

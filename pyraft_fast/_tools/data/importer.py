@@ -67,7 +67,6 @@ exit status: 0 everything was imported; 1 something was not, or the import faile
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
-    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
         raise ConfigError("--follow and --delete need a running server as the source, not a file")
@@ -147,7 +146,6 @@ class Cutover:
         self.is_asked = True
 
     def wait(self, seconds: float) -> None:
-        """Sleep for `seconds`, or until Ctrl-C."""
         until = time.monotonic() + seconds
         while not self.is_asked and time.monotonic() < until:
             time.sleep(POLL_SECONDS)

@@ -110,12 +110,10 @@ class Roll:
             return None
 
     def fail(self, member: Member, reason: str) -> None:
-        """Record why a member is not purged. The first reason counts."""
         self.failures.setdefault(member, reason)
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
-    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     named = in_one_cluster(read_cluster(args.address, args))
     if not args.yes:
@@ -148,7 +146,6 @@ def _called(named: ParsedAddresses) -> Roll:
 
 
 def _confirm(roll: Roll, out: TextIO) -> None:
-    """Raise StartError unless the user confirms."""
     out.write("These members will be purged:\n")
     out.writelines(f"  {member}\n" for member in roll.reached)
     if roll.failures:

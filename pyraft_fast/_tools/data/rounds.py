@@ -33,8 +33,6 @@ LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
 
 
 class RoundTotals(NamedTuple):
-    """The totals of one round."""
-
     keys: int
     sent: int
     removed: int
@@ -211,7 +209,6 @@ class Copier:
                 continue
 
             self._sent += 1
-            # `renew` sets only the deadline. It returns False if our copy has expired meanwhile.
             is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
             if not (is_renewable and target.renew(database, key, end_ms)):
                 target.put_payload(database, key, end_ms, payload)

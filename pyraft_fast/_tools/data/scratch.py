@@ -70,7 +70,6 @@ class Scratch:
         # The store marks a deadline on the wall clock with a negative sign.
         deadline = -entry.end_ms if entry.end_ms else None
         if entry.trouble:
-            # `load_thawed` takes a Python object, and `load_item` a value in a snapshot's form.
             store.load_thawed(entry.name, TreeNode(reason=entry.trouble), deadline)
         else:
             store.load_item(entry.name, *frozen(entry.value), deadline)
@@ -137,7 +136,6 @@ class Scratch:
             data[words[at]] = TreeNode(reason=reason)
 
     def databases(self) -> list[int]:
-        """List the databases that have keys."""
         return [int(store.number) for store in self.store.databases.selectable() if store.data]
 
     def entries(self) -> Iterator[Entry]:

@@ -21,7 +21,6 @@ REPLY_BYTES_MAX: Final = 2**31 - 1
 
 
 def is_url(text: str) -> bool:
-    """Whether the source names a server rather than a file."""
     return "://" in text
 
 
@@ -76,7 +75,6 @@ class ImportSource:
         return reply
 
     def is_pyraft_fast(self) -> bool:
-        """Whether the server is one of our nodes."""
         (info,) = self.ask_all([["INFO", "raft"]])
         return isinstance(info, bytes) and b"raft_node_id:" in info
 

@@ -81,7 +81,6 @@ class Survey:
         return bool(nodes)
 
     def check_one_cluster(self) -> None:
-        """Raise StorageError if the nodes belong to several clusters."""
         nodes: dict[str, list[str]] = {}
         for node, cluster in self._clusters.items():
             if cluster := cluster or self._ask_info(node):

@@ -98,7 +98,6 @@ class ImportTarget:
                 yield client
 
     def scan(self, database: int) -> Iterator[list[str]]:
-        """Yield the keys that the cluster has in a database, some at a time."""
         for client in self.each_group(database):
             cursor = None
             while cursor != "0":
@@ -187,7 +186,6 @@ class ImportTarget:
                 self._record_success(self._database, command[1], command[0] != "DEL")
 
     def refuse(self, database: int, key: str, reason: str) -> None:
-        """Record why a key could not be imported."""
         self.refusals[database, key] = reason
 
     def _record_success(self, database: int, key: str, is_set: bool = True) -> None:
@@ -211,7 +209,6 @@ class ImportTarget:
                         self.put_functions(dump_libraries([code]))
 
     def remove_library(self, name: str) -> None:
-        """Delete a function library, if the cluster has it."""
         try:
             self.client(0).command("FUNCTION", "DELETE", name)
         except CommandError as error:

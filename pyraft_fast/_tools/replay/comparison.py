@@ -58,8 +58,6 @@ Values: TypeAlias = Callable[[list[Any]], list[Held]]
 
 
 class LastWriter(NamedTuple):
-    """A row of `Trace.writers`: a key, and the command that probably wrote it last."""
-
     key: Any
     name: str  # of the command, or "" if none is known
     entry_index: int
@@ -107,7 +105,6 @@ class Verdict:
 
     @property
     def differs(self) -> bool:
-        """Whether any difference was found."""
         return bool(self.commands or self.keys_total or self.summary["missing"])
 
 
@@ -208,7 +205,6 @@ def with_program(history: NodeHistory, before: str, after: str) -> Verdict:
 
 
 def _check_ran(verdict: Verdict) -> None:
-    """Raise ConfigError if there was nothing to replay."""
     if verdict.summary["commands"]:
         return
     if verdict.summary["goes_on"]:  # the log has entries after the snapshot

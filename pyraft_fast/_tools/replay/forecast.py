@@ -87,7 +87,6 @@ def forecast(
 def machine_forecast(
     store: Store, machines: Registry, retired: Collection[str] = ()
 ) -> dict[str, list[Any]]:
-    """The part of `forecast` that concerns machines."""
     # As in a cluster, the level stays as it is while a machine's items are being converted.
     if not is_converting(store):
         _raise_level(store)
@@ -164,8 +163,6 @@ class Rehearsal:
 
     def _migrate(self, lineage: Lineage) -> None:
         """Bring one machine to its newest class. Raises CommandError if a cluster would refuse."""
-        # `local_entries` derives each step from the current state, so we must apply one before we
-        # take the next.
         is_filling = False
         for words in self._machines.local_entries(lineage):
             action = words[3]  # the words are [command, machine, serial number, action, ...]
@@ -190,10 +187,7 @@ class Rehearsal:
 
 
 def _unfilled(lineage: Lineage) -> Iterator[str]:
-    """Warn of each field whose old items the running release has not finished filling.
-
-    `entry.complete` lists the fields in which all defaults are known to be stored.
-    """
+    """Warn of each field whose old items the running release has not finished filling."""
     entry = lineage.entry
     for name in sorted(entry.schema.keys() & {*lineage.newest.with_defaults} - {*entry.complete}):
         # In a schema, the name of a field with a default ends in "?" (OPTIONAL). Searching the repr
@@ -248,7 +242,6 @@ def _duplicates(lineage: Lineage) -> Iterator[str]:
     """Warn of each unique index that the stored items violate already."""
     machine, transaction = lineage.newest.machine, lineage.transaction
     for name in (name for name, index in lineage.newest.shape.indexes.items() if index.unique):
-        # An index can be read only inside a command. The flags begin a write that may not block.
         transaction.begin(name, True, False)
         try:
             # Each pair has two items with the same indexed value.

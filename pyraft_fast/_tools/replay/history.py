@@ -67,7 +67,6 @@ class _PinningDisk(OsDisk):
             raise
 
     def release(self) -> None:
-        """Close the files."""
         while self._held:
             os.close(self._held.popitem()[1])
 
@@ -114,7 +113,6 @@ class History(ABC):
 
     @property
     def addr(self) -> str:
-        """The node's address, as far as that is known."""
         known = (member.addr for member in self.members.members if member.nid == self.nid)
         return next(known, "127.0.0.1:5010")
 

@@ -83,11 +83,7 @@ class ReplaySummary(TypedDict):
 
 
 class _ReplayApplier(Applier):
-    """An applier that, unlike a node's, continues past commands that the program lacks.
-
-    `service.replica` holds the parts of a node. Its dispatch table finds commands by name. The
-    proposer, the read queue and the senders serve clients, and so have nothing to do here.
-    """
+    """An applier that, unlike a node's, continues past commands that the program lacks."""
 
     def __init__(self, service: NodeService, running_digest: RunningDigest) -> None:
         super().__init__(
@@ -100,30 +96,21 @@ class _ReplayApplier(Applier):
             running_digest,
         )
         self.incarnation = NO_NODE
-        # This tracks the handlers' versions. We read four of its collections, by handler name:
-        #   used            the version number with which the log has called the handler
-        #   accepted        the handlers that run although their fingerprint is not the log's
-        #   surely_edited   as in `ReplaySummary`
-        #   mine.offers     the versions of the handler that this program has
         self._versions = service.replica.agreement.versions
         self.missing: Counter[str] = Counter()
         self.system_command_count = 0
 
     @property
     def failures(self) -> dict[str, int]:
-        """How often handlers raised, by name."""
         return dict(self._dispatch_table.failures)
 
     def changed(self) -> list[str]:
-        """The handlers that the log has called, and whose fingerprint is not the log's."""
         return sorted(self._versions.chooser.accepted.keys() & self._versions.chooser.used.keys())
 
     def surely_edited(self) -> list[str]:
-        """Those of `changed` whose own code, or code that they name, was edited."""
         return [key for key in self.changed() if key in self._versions.chooser.surely_edited]
 
     def superseded(self) -> list[str]:
-        """The logged commands of which the program has a newer version than the log."""
         offers = self._versions.announcer.mine.offers
         return [
             key
@@ -168,10 +155,7 @@ class _ReplayApplier(Applier):
 
 
 class Player(Engine):
-    """Replaces the engine of the program's node. `history` and `pipe` must be set first.
-
-    An `Engine` starts and runs a node. `_host` is the program's `RaftNode`.
-    """
+    """Replaces the engine of the program's node. `history` and `pipe` must be set first."""
 
     # The node takes no lock on its folder. Nor does it look there for a node that another worker
     # of a web server has started.
@@ -239,7 +223,6 @@ class Player(Engine):
         for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
 
-        # `scan` returns the versions of each write handler that this program has.
         functions = Functions(host.worker_map)
         offers = functions.scan()
         rollout = HandlerRollout.of(report, functions.definitions)

@@ -112,18 +112,15 @@ class ReplayProgram:
             self._pipe.send_bytes(packb([name, *fields]))
 
     def receive(self) -> bytes:
-        """The next part of an answer."""
         try:
             return self._pipe.recv_bytes()
         except (EOFError, OSError):
             raise self._exit_error() from None
 
     def value(self) -> Any:
-        """An answer that comes in one part."""
         return unpackb(self.receive())
 
     def blocks(self) -> Iterator[bytes]:
-        """An answer that comes in blocks."""
         while block := self.receive():
             yield block
 
@@ -151,7 +148,6 @@ class ReplayProgram:
         return ConfigError(f"{self.name} {how} {when}{hint}{self._tail()}")
 
     def _tail(self) -> str:
-        """The last lines of what the program printed."""
         try:
             with open(self._output, "rb") as file:
                 file.seek(max(0, os.path.getsize(self._output) - OUTPUT_BYTES_SHOWN))

@@ -45,7 +45,6 @@ class KeyRecorder:
         return [self._own, *self._others]
 
     def begin(self) -> None:
-        """A command is about to run."""
         if self._count != len(self._databases):
             self._refresh_stores()
         self._own.tracker.digest.begin()

@@ -29,8 +29,6 @@ Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
 
 class CommandObserver(Protocol):
-    """Records something about each command in the log."""
-
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command in a function that runs it, records it, and returns its reply."""
 
@@ -91,7 +89,6 @@ class Checksums:
         return run
 
     def flush(self) -> None:
-        """Send the current block."""
         if self._block:
             self._counts.update(self._block[::3])
             self._send(array("Q", self._block).tobytes())
@@ -124,7 +121,6 @@ class Trace:
         self._wrote_all: list[Any] = []  # the last whose keys could not be tracked
 
     def watch(self, command: BoundCommand) -> Function:
-        """Wrap a command so that its runs are traced."""
         recorder = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
@@ -138,11 +134,7 @@ class Trace:
     def _ran(
         self, name: str, words: list[Any], answer: Any, touched: tuple[list[Any], list[Any]] | None
     ) -> None:
-        """Record a command that has just run.
-
-        `touched` has the keys that it changed, and those whose containers it only looked up. It is
-        None if the command cleared a database, or touched too many keys to track.
-        """
+        """Record a command that has just run."""
         self._number += 1
         index = self._store.version
         changed, fetched = touched or ([], [])

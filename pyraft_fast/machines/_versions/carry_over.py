@@ -90,5 +90,4 @@ def is_rollback(release: Release, entry: CatalogEntry) -> bool:
     # a rollback skips the checks of types.
     if any(rewritten_strings(release, name, entry) for name in release.description.texts):
         return False
-    # A class that was recorded below level 9 is listed by the checksum of its legacy description.
     return release.description.checksum in entry.former or release.legacy_checksum in entry.former

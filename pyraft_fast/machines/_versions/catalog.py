@@ -89,7 +89,6 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     stores_secrets: bool | None = None  # as `Description` has it; None below level 11
 
     def has(self, kind: Problem) -> bool:
-        """Whether its problem is of this kind."""
         return kind in read_problem(self.problem)
 
     @property
@@ -115,7 +114,6 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         }
 
     def but(self, **changes: Any) -> CatalogEntry:
-        """A copy with some fields changed."""
         return msgspec.structs.replace(self, **changes)
 
     def encode(self) -> bytes:
@@ -140,7 +138,6 @@ def common_spelling(path: str) -> str:
 
 
 def decode(data: bytes | None) -> CatalogEntry:
-    """The entry that `encode` wrote, or an empty one for None."""
     return CatalogEntry() if data is None else msgspec.json.decode(data, type=CatalogEntry)
 
 
@@ -165,8 +162,6 @@ def stores_of(databases: Databases[Store], machine: str) -> list[Store]:
 
 def stored_version(databases: Databases[Store], machine: str) -> int:
     """The version of a machine's state, with or without an entry; 0 if it has no state yet."""
-    # A machine may take writes before the leader has recorded it. If its class states a version,
-    # those writes put it into the hidden field VERSION. A class that states none has version 1.
     stated = entry_of(databases, machine).version or databases.enter(machine).data.get(VERSION)
     return stated or int(any(store.data for store in stores_of(databases, machine)))
 

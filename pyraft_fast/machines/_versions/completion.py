@@ -92,7 +92,6 @@ def completed_item(view: StoreView, name: str, stored: Any, only_generated: bool
 
 def _complete(view: StoreView, name: str, stored: Any, only_generated: bool) -> Any:
     """Return a value with its defaults and, unless `only_generated`, without dropped fields."""
-    # `writer_of` gives the encoding that all nodes can read at this level.
     form = view.transaction.current_rules().writer_of(view.form_of(name))
     notes = noting()
     # If a later release has changed "EUR" to "USD", old accounts must still get the first default.

@@ -161,7 +161,6 @@ def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
 def checked_converter(plan: Plan, field: str) -> FieldMigration:
     """The converter of a field, with checks for the mistakes that would lose data in silence."""
     release = plan.transition.release
-    # `written_shape` has the encodings of the cluster's present level.
     converter = release.written_shape.converters[field]
     table = release.tables.get(field)
     decimals = release.machine._work.decimals
@@ -170,7 +169,6 @@ def checked_converter(plan: Plan, field: str) -> FieldMigration:
         function = _checking_timers(converter, table, plan)
     else:
         function = _checking_enums(converter, release.view_of(field).form_of(field))
-        # If the return annotation is a record, None can only be a mistake.
         if converter.returns_record:
             function = _refusing_none(function)
 

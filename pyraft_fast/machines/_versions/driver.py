@@ -56,8 +56,6 @@ class MigrationDriver:
         self.context = context
         self._lineage = context.lineage
         self._completions = CompletionJobs(context)
-        # The machines of one release switch together. Each migration announces its `phase` here,
-        # and waits until the others have come as far.
         self._rendezvous: Rendezvous = Rendezvous(
             context, lambda: (driver._rendezvous for driver in drivers())
         )
@@ -124,8 +122,6 @@ class MigrationDriver:
         """Do one job after the other, until none is due or one has failed."""
         loop = self.context.cluster.loop
         while (job := self._due()) is not None:
-            # The tool `pyraft-fast dev` is about to reload an edited program, whose old code must
-            # not migrate anything now.
             if is_program_outdated():
                 return
             began = loop.time()
@@ -145,7 +141,6 @@ class MigrationDriver:
         """Under `pyraft-fast dev`, tell a developer who has edited a migration after it has run."""
         lineage = self._lineage
         release = lineage.newest
-        # `remember_code` saves the migration's fingerprints, and returns whether they have changed.
         if lineage.entry.version == release.version and self.context.remember_code(release):
             self.context.cluster.host.log_warn(
                 f"{lineage.name} has version {release.version} already, so its edited migration "
@@ -227,7 +222,6 @@ class MigrationDriver:
         """
         lineage, context = self._lineage, self.context
         if paths := new_drops(lineage, release):
-            # With `is_small=False`, we wait for the disk whatever the machine's size.
             backup = yield from context.back_up(f"drops{lineage.entry.serial}", is_small=False)
             context.cluster.host.log_warn(
                 f"this release deletes {', '.join(paths)} from {lineage.name}. The snapshot from "

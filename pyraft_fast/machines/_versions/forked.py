@@ -60,7 +60,6 @@ class ForkedJob:
 
     @property
     def is_running(self) -> bool:
-        """Whether the child is still at work."""
         return self._child.is_running()
 
     def results(self) -> Iterator[Any]:
@@ -88,7 +87,6 @@ class ForkedJob:
         raise ended_early()
 
     def close(self) -> None:
-        """End the child and free the file."""
         self._child.close()
 
 
@@ -106,7 +104,6 @@ def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) ->
             with contextlib.suppress(Exception):  # as in `logging`, a wrong format fails no caller
                 put("log", [record.name, record.levelno, logging.Formatter().format(record)])
 
-    # Lower our priority, and let go of the files and sockets inherited from the node.
     detach(file.fileno())
     # The files and sockets of the program's log lead nowhere now, so the parent logs for us.
     logging.Logger.handle = pass_on  # type: ignore[method-assign, assignment]

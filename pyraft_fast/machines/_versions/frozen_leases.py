@@ -47,7 +47,6 @@ class FrozenLeases:
         if transaction.current_rules().extends_frozen_leases:
             stored = transaction.databases.enter(ttl_pause.TABLES).data
             tables = transition.release.tables.values()
-            # `transition.store_name("")` is the prefix of this machine's tables, such as "shop.".
             self._store_names = {
                 store_name
                 for store_name in stored

@@ -42,8 +42,6 @@ class PreparedSwitch(Protocol):
 
 
 class Lineage:
-    """All versions of one machine on one node."""
-
     def __init__(
         self,
         transaction: MachineTransaction,
@@ -63,7 +61,6 @@ class Lineage:
         self._conflict_of = conflict_of
         self._catalog = transaction.databases.enter(MACHINES).data
         self._single_values = transaction.databases.enter(self.name).data
-        # Returns the name of a machine whose migration may fill this new one, or "".
         self.awaited = partial(awaited_by, self)
 
         # The leader's job puts its `Migration` here while it submits the switch, so that
@@ -84,7 +81,6 @@ class Lineage:
 
     @property
     def entry(self) -> catalog.CatalogEntry:
-        """The machine's entry in the catalog."""
         if self._catalog.get(self.name) is not self._entry_bytes:
             self.follow_catalog()
         return self._entry

@@ -108,7 +108,6 @@ class MigrateWrite:
         # These fields are stored with a type that does not fit, so `migrate` may replace them but
         # not read them. In `view.misread`, the store's name stands for all items of a table.
         misread = self._transition.misread_fields()
-        # The objects that the machine's attributes name now, for `refuse_rebound` to compare.
         bindings = bindings_of(release.machine)
 
         swap_renamed(self._transition)
@@ -120,7 +119,6 @@ class MigrateWrite:
             for name, reasons in misread.items():
                 view = release.view_of(name)
                 view.misread[view.store_name if name in release.tables else name] = reasons
-            # The flags say that this is a write, and that it may not block in `self.wait`.
             transaction.begin(f"{self._lineage.name}.migrate", True, False)
             transaction.scan_items_max = items_max
             transaction.migrate_signal = None
@@ -136,7 +134,6 @@ class MigrateWrite:
             for view in views:
                 view.misread.clear()
             swap_renamed(self._transition)
-            # This resets `conversion` and `is_incomplete` to what the catalog says.
             self._lineage.follow_catalog()
             # Refuse a `migrate` that has set a field through the class or `__dict__`, which stores
             # nothing. A valid `self.users = {...}` also rebinds the attribute, but `end` has
@@ -166,7 +163,6 @@ class MigrateWrite:
         migrate = like_a_command(transaction.decimals, self.release.machine.migrate)
         with reporting_errors():
             try:
-                # `migrate` gets the stored version. The check refuses a coroutine as its result.
                 check_finished(migrate(self._transition.old_version))
             finally:
                 if transaction.migrate_signal is not None:

@@ -131,7 +131,6 @@ class MigrationJob:
                 self._supervised(partial(migration.try_switch, is_small))
             yield from self._rendezvous.reach(Phase.PREPARED, convert)
 
-            # When the pipeline reaches our step, `Registry.compute_switch` runs this migration.
             yield from self._switch(
                 migration, COMPUTED_STEP, *migration.switch_step(entry, is_small)
             )
@@ -205,11 +204,8 @@ class MigrationJob:
         lineage, release = self._lineage, migration.release
         if not self._context.is_shared(release):
             raise TryAgain
-        # This lets `pyraft-fast dev` warn if the migration is edited after it has run.
         self._context.remember_code(release)
 
-        # A node that has only just begun to lead holds its reads until `switched`, so that the old
-        # class does not refuse those of the new version.
         self.is_switching = True
         lineage.migration = migration
         try:

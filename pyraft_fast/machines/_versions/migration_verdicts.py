@@ -117,7 +117,6 @@ def compare_skipped(transition: Transition, is_final: bool) -> Iterator[Verdict]
 def _unconverted(transition: Transition) -> Iterator[Verdict]:
     """Yield the fields that are kept, although the program seems to want them converted."""
     shape = transition.release.shape
-    # A `@converts` is unclaimed if it is outside the class, or hidden by a decorator or a method.
     unclaimed = unclaimed_fields(shape.kind)
     # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
     # means cents in `orders`, it probably does so in `archive` too.

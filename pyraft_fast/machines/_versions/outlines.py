@@ -90,8 +90,6 @@ class StateOutline(msgspec.Struct, array_like=True):
     """The class that a node has for a machine's state."""
 
     version: int
-    # The checksum of the class's schema and labels. `CatalogEntry.former` lists those of the
-    # classes that were in charge before, which lets us recognise a rollback.
     checksum: int
     fields: frozenset[str]  # paths, such as "orders" and "orders[].paid"
 
@@ -132,7 +130,6 @@ class Outlines(PeerReleases):
         self._clear_caches()
 
     def forget(self, nid: str) -> None:
-        """Drop a node's outline."""
         self._outlines.pop(nid, None)
         self._clear_caches()
 

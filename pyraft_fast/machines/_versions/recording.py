@@ -204,10 +204,7 @@ def _removed(lineage: Lineage, release: Release) -> Schema:
 
 
 def _withdrawn(lineage: Lineage, release: Release) -> dict[str, Labels]:
-    """The enum members that stored values and timers may have, though this class lacks them.
-
-    If REFUNDED = 4 is rolled back, orders may still hold a 4. No later member may take it.
-    """
+    """The enum members that stored values and timers may have, though this class lacks them."""
     entry = lineage.entry
     schema = entry.schema_with_removed
 

@@ -46,13 +46,11 @@ class Release:
         self._former_shape = former_shape
 
         self.version = self.shape.version
-        # `shape.timers` maps each field of timers to the internal write that fires them.
         methods = (*self.shape.methods.values(), *self.shape.timers.values())
         self.methods = {method.name: method for method in methods}
         self.tables: dict[str, StoredDict] = {
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
-        # For the catalog: the ready-made class that it derives from, and its fields of timers.
         self.kinds = Kinds(getattr(machine, "__raft_kind__", ""), sorted(self.shape.timers))
 
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
@@ -75,18 +73,15 @@ class Release:
 
     @property
     def rules(self) -> MachineRules:
-        """The rules of the cluster's present level."""
         return self.machine._work.current_rules()
 
     # Its stores
 
     @property
     def views(self) -> list[StoreView]:
-        """The view of the single values, and those of the tables."""
         return [self.machine._fields, *self.tables.values()]
 
     def view_of(self, field: str) -> StoreView:
-        """The view of the store that holds a field."""
         return self.tables.get(field, self.machine._fields)
 
     def awaits_defaults(self) -> bool:
@@ -107,7 +102,6 @@ class Release:
         notes = noting()
         if not view.is_incomplete:  # the catalog says that all generated defaults are stored
             return False
-        # `dict.keys` bypasses the store's own iteration, which would record a use of all keys.
         names = reversed(dict.keys(view.data)) if field in self.tables else [field]
         # Filling goes from first to last, so we find an incomplete item soonest from the end.
         for name in names:
@@ -170,12 +164,10 @@ class Release:
 
     @property
     def schema(self) -> Schema:
-        """The types that this class stores."""
         return self.description.schema
 
     @property
     def labels(self) -> dict[str, Labels]:
-        """The stored values of enum members and the stored names of attributes, by field."""
         return self.description.labels
 
     @property

@@ -20,8 +20,6 @@ from pyraft_fast.machines._versions.problems import Problem
 
 
 class Phase(IntEnum):
-    """How far a machine's current attempt to migrate has come."""
-
     UNREHEARSED = 0
     REHEARSED = 1
     CONVERTED = 2  # its converted values have been sent ahead
@@ -60,7 +58,6 @@ class Rendezvous:
         return ""
 
     def others(self) -> list[Rendezvous]:
-        """All other machines of the program."""
         return [other for other in self._everyone() if other is not self]
 
     def partners(self) -> list[Rendezvous]:

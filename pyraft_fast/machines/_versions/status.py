@@ -54,7 +54,6 @@ class VersionStatus:
         if entry.is_frozen:
             return "read-only while it runs"
         if entry.converting:
-            # Each table's progress runs from 0 to END.
             tables = entry.converting.items()
             return ", ".join(f"converting {field}: {done / END:.0%}" for field, done in tables)
         driver = self._drivers.get(name)
@@ -99,7 +98,6 @@ class VersionStatus:
             kinds = catalog.entry_of(self._databases, name).kinds
             timers = set(kinds.timers if kinds else ())
 
-        # The store that is named after the machine itself holds its single values.
         left_out = {name, *(f"{name}.{field}" for field in timers)}
         stores = catalog.stores_of(self._databases, name)
         return sum(len(store.data) for store in stores if store.number not in left_out)

@@ -60,7 +60,6 @@ class Step(NamedTuple):
 
 
 def step_words(lineage: Lineage, command: str, action: str, *arguments: Any) -> list[Any]:
-    """Return the log entry for a machine's next step."""
     return [command, lineage.name, lineage.entry.serial, action, *arguments]
 
 
@@ -109,7 +108,6 @@ class MigrationSteps:
         )
 
         if lineage is not None:
-            # The leader's job reads `last_step` to check that its own step was the one applied.
             lineage.last_step = [action, *arguments]
             lineage.follow_catalog()
         if self._has_switched:
@@ -283,7 +281,6 @@ class MigrationSteps:
 
         def put(store: Store) -> None:
             for name, stored, deadline in zip(items[::3], items[1::3], items[2::3], strict=True):
-                # This stores the value as it is, with its deadline unless that is None.
                 store.load_thawed(name, stored, deadline)
 
         self._databases.change(store_name + SPARE, MIGRATE, put)

@@ -94,7 +94,6 @@ class TimerReader:
 
             for field, method in release.shape.timers.items():
                 table = cast(TimerTable, release.tables[field])
-                # The flags say that this is no write, and that it may not block.
                 self._transaction.begin(method.name, False, False)
                 try:
                     timers += [(method.name, timer) for timer in look(table)]

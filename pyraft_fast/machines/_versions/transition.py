@@ -38,7 +38,6 @@ class Transition:
         ]
 
     def store_name(self, field: str) -> str:
-        """The name of a table's store."""
         return f"{self.lineage.name}.{field}"
 
     def holds(self, field: str) -> bool:

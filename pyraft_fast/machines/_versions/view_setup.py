@@ -111,8 +111,6 @@ def _may_drop(release: Release, entry: CatalogEntry) -> bool:
     if not (release.dropped and entry.schema):
         return True
     if release.rules.records_drops:
-        # The entry's `drops` has the paths that the recorded class names, and its `dropped`
-        # those that the leader has already deleted.
         return release.dropped.keys() <= {*entry.drops, *entry.dropped}
     declared = (path for pair in entry.schema.items() for path in record_fields(*pair))
     return release.dropped.keys().isdisjoint(declared)
