@@ -21,7 +21,7 @@ from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic, answer_word
 from pyraft_fast._server.zookeeper.reaper import Reaper
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
-from pyraft_fast.errors import RaftException, StartError, Unavailable
+from pyraft_fast.errors import ConfigError, RaftException, StartError, Unavailable
 
 __all__ = ["Server", "Tree"]  # a node imports nothing else of this package
 
@@ -34,6 +34,10 @@ CHECK_SECONDS: Final = 0.1  # between two checks of the leader
 LEADERLESS_CHECKS: Final = 5  # in a row before clients are dropped; an election takes fewer
 REPORT_SECONDS: Final = 0.5  # the pings of this time share one write
 WARN_SECONDS: Final = 10.0  # between two warnings of one kind
+WRONG_GROUP: Final = (
+    "the ZooKeeper port is closed, because this node is in a group other than 0; "
+    "leave out --zookeeper-port"
+)
 
 
 class Server:
@@ -43,11 +47,11 @@ class Server:
     node: Node
     tree: type[Tree]
     _loop: asyncio.AbstractEventLoop
-    _listener: socket.socket
     _reaper: Reaper
 
     def __init__(self, port: int) -> None:
         self._port = port
+        self._listener: socket.socket | None = None
         self.mirror = TreeMirror(self._session_changed)
         self.connections: set[ZkConnection] = set()
         self.holders: dict[int, ZkConnection] = {}
@@ -63,15 +67,20 @@ class Server:
 
     async def start(self, node: Node) -> None:
         """Open the port. Raises StartError."""
-        self.node, self.tree, self._loop = node, node[Tree], asyncio.get_running_loop()
+        self.node, self._loop = node, asyncio.get_running_loop()
+        try:
+            self.tree, self._reaper = node[Tree], Reaper(node, self.mirror, self.sync)
+        except ConfigError:
+            node.log_warn(WRONG_GROUP)
+            return
         self._listen(node.settings.bind_host, self._port)
-        self._reaper = Reaper(node, self.mirror, self.sync)
         self._spawn(self._follow_tree())
         self._spawn(self._reaper.count())
         self._spawn(self._reaper.expire())
         self._spawn(self._report_sessions())
         self._spawn(self._review_clients())
         self._spawn(self._watch_leader())
+        self._spawn(self._watch_group())
 
     def _listen(self, host: str, port: int) -> None:
         is_alone = len(self.node.settings.binds) == 1  # then `::` takes IPv4 too, as for Redis
@@ -89,15 +98,17 @@ class Server:
             reason = error.strerror
             raise StartError(f"cannot listen on --zookeeper-port {port}: {reason}") from None
         self._listener.setblocking(False)
-        self._spawn(self._accept())
+        self._spawn(self._accept(self._listener))
         self.node.log_info(f"serves ZooKeeper clients at {host}:{port}")
 
     async def stop(self) -> None:
         """Close the port and the connections. Their sessions go on."""
-        for task in self._tasks:
+        others = [task for task in self._tasks if task is not asyncio.current_task()]
+        for task in others:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        self._listener.close()
+        await asyncio.gather(*others, return_exceptions=True)
+        if self._listener is not None:
+            self._listener.close()
         for connection in list(self.connections):
             connection.abort()
 
@@ -119,9 +130,24 @@ class Server:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if not task.cancelled() and task.exception() is not None:
+        if not task.cancelled() and task.exception() is not None and self._has_tree():
             logger.error("a task of the ZooKeeper port failed", exc_info=task.exception())
             self.node.fail("its ZooKeeper port cannot go on; see the lines above", 1)
+
+    def _has_tree(self) -> bool:
+        """Whether this node may run the tree. Like all machines, it runs only in group 0."""
+        try:
+            self.node[Tree]
+        except ConfigError:
+            return False
+        return True
+
+    async def _watch_group(self) -> None:
+        """Close the port if the log puts this node in another group. That group needs its vote."""
+        while self._has_tree():
+            await asyncio.sleep(CHECK_SECONDS)
+        await self.stop()
+        self.node.log_warn(WRONG_GROUP)
 
     async def _follow_tree(self) -> None:
         """Keep the mirror current.
@@ -136,10 +162,10 @@ class Server:
             await asyncio.sleep(AGAIN_SECONDS)
         await self.mirror.follow(self.node.changes(Tree, backlog_bytes=BACKLOG_BYTES))
 
-    async def _accept(self) -> None:
+    async def _accept(self, listener: socket.socket) -> None:
         while True:
             try:
-                client, _ = await self._loop.sock_accept(self._listener)
+                client, _ = await self._loop.sock_accept(listener)
             except OSError as error:
                 self.warn("cannot accept a ZooKeeper client", error.strerror)
                 await asyncio.sleep(CHECK_SECONDS)

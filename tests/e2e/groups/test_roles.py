@@ -1,10 +1,12 @@
 """A node's role is that of the group whose log it holds, whatever its flags leave out."""
 
+import socket
+
 import pytest
 import redis
 
 from pyraft_fast.client import Client
-from tests.e2e.cluster import Node, eventually
+from tests.e2e.cluster import LOOPBACK, Node, eventually, free_port
 from tests.e2e.groups.nodes import ask, groups, tool
 from tests.e2e.released import PREVIOUS, released
 
@@ -106,6 +108,21 @@ def test_a_member_without_its_flag_runs_no_machines_and_no_leader_tasks(made):
     assert "the leader task runs" in made[0].text()
     for unwanted in ("the leader task runs", "the machine answers", "leader tasks cannot"):
         assert unwanted not in new.text()
+
+
+def test_a_member_of_group_1_closes_its_zookeeper_port_and_stays_up(made):
+    for _ in range(2):
+        made.add("--groups", "2")
+    made.wait_for_map(2)
+    port = free_port()
+    new = replace(made, "--zookeeper-port", str(port))
+    for starts in (1, 2):  # it learns its group from another node, and then from its own files
+        eventually(lambda n=starts: new.text().count("port is closed") == n, what=new.text)
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((LOOPBACK, port))
+        assert eventually(lambda: ask(new, "SET", "a", "1")) == "OK"
+        new.stop()
+        new.start()
 
 
 def test_a_flag_that_contradicts_the_log_is_an_error(made):
