@@ -89,6 +89,7 @@ _RAFT_LINES: Final = {
     "machines_stranded": "machines_stranded",
     "drill": "drill",
     "slots_disputed": "slots_disputed",
+    "groups_missing": "groups_missing",
     "commit_index": "commit_index",
     "applied_index": "index",
     "last_index": "last_index",

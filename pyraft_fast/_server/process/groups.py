@@ -143,6 +143,16 @@ class GroupNode(LocalNode):
             if any(databases.enter(name).data for name in databases.store_names_of(machine))
         ]
 
+    def missing_groups(self) -> list[int]:
+        """The groups that have slots reserved for them, but have not joined.
+
+        Only those that this node's `--groups` asks for count, so a lower number gives up on them.
+        """
+        if (state := self.router.state) is None:
+            return []
+        absent = state.shares.keys() - state.directory.groups.keys()
+        return sorted(number for number in absent if number < self.settings.group_count)
+
     def _announce(self) -> None:
         has_keys = any(store.data for store in self.host.store.databases.selectable())
         log = self.host.log_warn if has_keys else self.host.log_info

@@ -225,6 +225,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         **service.readiness.info(),
         drill=int(service.settings.drill),
         machines_stranded=", ".join(service.grouping.stranded_machines()),
+        groups_missing=",".join(map(str, service.grouping.missing_groups())),
         **_statistics(service),
     )
     return found

@@ -54,6 +54,10 @@ STRANDED: Final = (
     "a group other than 0 has once run its own copy of these machines. Their data are kept until "
     "that group is removed, and `pyraft-fast state` shows them at a member without --group"
 )
+MISSING: Final = (
+    "is expected, but has not joined yet; if that lasts, start every host with the same --groups, "
+    "and see that group's log"
+)
 UNSAVED: Final = (
     "could not write its last snapshot, so its Raft log cannot shrink; fix the cause that it has "
     "logged, and send it BGSAVE"
@@ -337,6 +341,9 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     warnings += [f"{UNCLAIMED}: {names}" for names in unclaimed if names]
     stranded = (info.get("raft_machines_stranded") for info in infos.values())
     warnings += [f"{STRANDED}: {machines}" for machines in stranded if machines]
+    # This is only a warning, because a rolling restart that adds groups waits for health too.
+    missing = ",".join(info.get("raft_groups_missing", "") for info in infos.values())
+    warnings += [f"group {number} {MISSING}" for number in missing.split(",") if number]
     warnings += [f"{at} {DRILL}" for at, info in infos.items() if info.get("raft_drill") == "1"]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems, *warnings])]
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}

@@ -125,6 +125,28 @@ def test_a_member_of_group_1_closes_its_zookeeper_port_and_stays_up(made):
         new.start()
 
 
+def test_status_names_a_group_that_has_not_joined(made):
+    def said():
+        return tool("status", made[0].addr).stdout
+
+    made.add("--groups", "3")
+    eventually(lambda: "group 1 is expected, but has not joined" in said(), what=said)
+    assert said().startswith("healthy")  # or a rolling restart could not go on
+
+    made.add("--groups", "3")
+    made.wait_for_map(2)
+    assert tool("rebalance", made[0].addr, "--remove", 1).returncode == 0
+    made[1].stop()
+    text = said()
+    assert "group 1 is" not in text and "group 2 is expected" in text
+
+    first = made[0]
+    first.stop()
+    first.start("--group", "0", "--groups", "2")  # the operator gives up on group 2
+    eventually(lambda: said().startswith("healthy"), what=said)
+    assert "expected" not in said()
+
+
 def test_a_flag_that_contradicts_the_log_is_an_error(made):
     found(made)
     node = made[1]
