@@ -53,7 +53,7 @@ def test_a_job_that_starts_over_does_not_switch_twice(monkeypatch: pytest.Monkey
         if step == "switched" and not switches:
             switches.append(next(job))
             yield 0.00001  # it is computed but not committed, and the next job begins at once
-            self.cluster.loop.call_soon(self.cluster.machines.drive, True)
+            self.cluster.loop.call_soon(self.cluster.host.machines.versions.drive, True)
             raise TryAgain
         yield from job
 

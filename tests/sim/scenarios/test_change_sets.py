@@ -187,7 +187,7 @@ def test_a_call_does_not_take_a_number_that_was_used_while_it_ran(cluster: Clust
 def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     """An empty copy of the second batch gets into the log first, as after its caller's timeout."""
     leader, (one, other) = cluster.leader(), cluster.followers()
-    second = other.service.replica
+    second = other.service.replica.paths
     cluster.pause(leader, which="serving")
     answer = one.host[Tickets].take("ann")
     cluster.run(0.01)
@@ -195,7 +195,9 @@ def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     cluster.run(0.01)
     sent = second.proposer._sent.at(0)
     sent.ops = None
-    empty = ExecutedBatch(second.applier.incarnation, second.proposer.start, sent.number, 0, 0, b"")
+    empty = ExecutedBatch(
+        other.service.replica.log.applier.incarnation, second.proposer.start, sent.number, 0, 0, b""
+    )
 
     def overtake(payload: bytes, send: Callable[[], Any]) -> None:
         gate.end()

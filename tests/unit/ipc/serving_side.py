@@ -124,6 +124,9 @@ class Applier:
         self.members = SimpleNamespace(members=())
         self.discount = self.give_way = idle
 
+    def identify(self, incarnation: int) -> None:
+        self.incarnation = incarnation
+
     def take_wanted_snapshot(self) -> tuple[str, int]:
         (path, index, _), self.snapshot_wanted = self.snapshot_wanted, None
         return path, index

@@ -67,12 +67,13 @@ class Leader:
             set_clock=lambda *clock: self.clock.append(clock),
         )
         versions: Any = SimpleNamespace(
-            announce=lambda: None,
-            propose_shift=self.shifts.append,
-            peers=SimpleNamespace(shifts=self.reported),
+            announcer=SimpleNamespace(
+                announce=lambda: None, peers=SimpleNamespace(shifts=self.reported)
+            ),
+            negotiator=SimpleNamespace(propose_shift=self.shifts.append),
         )
         self.clocks = Clocks(host, self.loop, link, versions, lambda: None)
-        self.clocks.voters = len(others) + 1
+        self.clocks.set_voters(len(others) + 1)
         self.clocks.role_changed(True, True)
 
     def reported(self, since: float) -> dict[str, int]:
@@ -137,7 +138,7 @@ def test_a_downtime_that_has_just_been_added_is_not_blamed_on_a_clock() -> None:
 
 def test_without_a_majority_it_waits_a_moment_and_serves_then() -> None:
     leader = Leader({"2": HOUR}, clock_is_sure=False)
-    leader.clocks.voters = 3
+    leader.clocks.set_voters(3)
     assert not leader.clocks.is_settled and not leader.clock
     leader.loop.now += WARN_SECONDS + 1
     leader.clocks.update_status(leader.status)

@@ -223,7 +223,7 @@ def test_entries_of_an_earlier_session_are_applied_and_answer_nobody(tmp_path: P
     log.append(batch.take(), 1, start=0, batch=1)
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("INCR n") == 2
-        sessions: Any = node.engine.thread.service.replica
+        sessions: Any = node.engine.thread.service.replica.log
         assert sessions.applier.sessions.copy() == {INCARNATION: (1, 1)}
 
 

@@ -299,7 +299,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v")
-        serving = service(node).replica
+        serving = service(node).replica.log
         copy = str(tmp_path / "copy.dat")
         futures = [Future() for _ in range(50)]
         timers: list[Any] = []
@@ -328,7 +328,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
 def test_callers_that_await_the_next_snapshot_fail_when_the_node_stops(tmp_path: Path) -> None:
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        serving = service(node).replica
+        serving = service(node).replica.log
         futures = [Future() for _ in range(3)]
 
         def ask_and_stop() -> None:

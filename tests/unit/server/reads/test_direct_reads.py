@@ -139,7 +139,7 @@ def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(
         return may_go_on.wait(60)
 
     bench.body = block
-    bench.node.engine.submit(["look"])
+    bench.node.engine.calls.submit(["look"])
     assert is_running.wait(60)
     answer = bench.read()
     is_early = answer.done()
