@@ -439,8 +439,8 @@ class Driver:
     # Effects
 
     def _turn(self) -> None:
-        # Collect the inputs. A quiet write ends without a wakeup, so we have to ask for it.
-        # `_turn_due` is cleared only afterwards, or these inputs would schedule a second turn.
+        # Collect the inputs. A leader's log write may end without waking us, so check whether it
+        # has. `_turn_due` is cleared only afterwards, or these inputs would schedule a second turn.
         self.disk.listen()
         self.intake.take()
         request = self._mailbox.take_read()

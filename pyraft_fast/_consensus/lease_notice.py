@@ -34,7 +34,7 @@ class LeaseNotice:
         return self._ticks_left > 0
 
     def asked(self, by_lease: bool) -> None:
-        """Record a read that came through the pipe."""
+        """Record that serving has asked for a read index."""
         if by_lease:
             self._ticks_left = LEASE_WANTED_TICKS
         elif self._raft.is_leader and not self._raft.voting_peers:

@@ -1,7 +1,7 @@
 """Publish committed entries to the ring in order, with a snapshot where the log has a gap.
 
 The log is the source of truth, and the ring only delivers it. The publisher remembers the last
-index that the ring accepted, and continues from there when there is room. It never waits and never
+record that it has offered, and continues from there when there is room. It never waits and never
 skips: the next record is always the next entry, or a snapshot that includes it. That snapshot's
 file must survive until the reader has loaded it, however long that takes. So its path is kept in
 `named`, and only one is outstanding at a time.

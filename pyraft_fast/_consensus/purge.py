@@ -39,7 +39,7 @@ class FilePurge:
     async def cut(self) -> int:
         """Begin a new segment, and return the last entry before it. Raises RaftException."""
         sequence = await self._between_writes(self._wal.begin_segment)
-        # Until they are committed, a new leader may replace those entries with fewer.
+        # Until the entries before it are committed, a new leader may replace them with fewer.
         for _ in range(round(COMMIT_SECONDS_MAX / POLL_SECONDS)):
             last = self._wal.last_before(sequence)
             if last <= self._driver.raft.log.commit:

@@ -68,7 +68,8 @@ class Membership(NamedTuple):
     @property
     def lineage(self) -> tuple[int, ...]:
         """The ancestors of a cluster that is made from this one."""
-        # Data from pyraft have the id 0. One random id in four billion is too small as well.
+        # `decode` tells ancestors from removed incarnations by their size, so leave out an id that
+        # is too small: the 0 of data from pyraft, or one random id in four billion.
         if self.cluster <= INCARNATION_MAX:
             return self.ancestors
         return (*self.ancestors, self.cluster)[-ANCESTORS_MAX:]

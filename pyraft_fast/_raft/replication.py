@@ -5,8 +5,9 @@ An entry of the current term is committed once a majority has it on disk (`advan
 peer's log differs, each round trip skips a whole term (`_on_rejection`). `follower` has the other
 half.
 
-Heartbeats are never held back. They carry the commit index, the clocks and the newest read round. A
-leader that has not heard from a majority for an election timeout steps down (thesis section 6.2).
+Once the leader's term is on disk, heartbeats wait neither for flow control nor for the disk. They
+carry the commit index, the clocks and the newest read round. A leader that has not heard from a
+majority for an election timeout steps down (thesis section 6.2).
 """
 
 from __future__ import annotations
@@ -437,8 +438,8 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
     peer.is_paused = False
 
     if peer.state is REPLICATE:
-        # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the
-        # peer's log has shrunk.
+        # Suspect a lost message if entries are outstanding and none was acknowledged since the
+        # last heartbeat, or if the peer's log has shrunk.
         is_stalled = peer.match < peer.next - 1 and peer.match == peer.stalled_at
         peer.must_check = peer.must_check or is_stalled or message.index < peer.match
     peer.stalled_at = peer.match

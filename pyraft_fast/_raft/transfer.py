@@ -70,7 +70,7 @@ def is_ready(raft: RaftState, peer: Progress) -> bool:
 
 
 def is_alive(raft: RaftState, peer: Progress) -> bool:
-    """Whether we have heard from the peer within an election timeout."""
+    """Whether we have heard from the peer, or began to track it, within an election timeout."""
     return raft.ticks - peer.contact_tick < raft.config.election_ticks_max
 
 

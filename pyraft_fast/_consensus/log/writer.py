@@ -9,8 +9,8 @@ Longer jobs (a new segment, a `CallJob`, syncing earlier unsynced writes) go to 
 thread. Only one of the two works at a time, so both can use the Wal, which allows a single writer.
 
 If its jobs allow it (`may_wait`) and the disk has been fast lately, the loop writes a small group
-itself. That is cheaper than waking the WAL writer and being woken by it. A leader cannot do
-that, but it is woken by its followers' replies anyway, so its writes may end quietly (`is_quiet`).
+itself. That is cheaper than waking the WAL writer and being woken by it. A leader with peers
+cannot do that, but their replies wake it anyway, so its writes may end quietly (`is_quiet`).
 
 If there is no space for another segment, the jobs stay queued and are retried for as long as
 `on_full` allows. Only `compact` runs in the meantime, since it frees space.

@@ -215,7 +215,8 @@ class RollbackDetector:
         if is_home and linked.addr != caller.addr:
             return None  # the copy connected first
         if is_older:
-            # A link from the caller's own address may be left over from its earlier process.
+            # REFUSED_TWICE stops the caller, but a link from its own address may only be left over
+            # from its earlier process.
             code = REFUSED_NODE if linked.addr == caller.addr else REFUSED_TWICE
             return Refusal(code, twice(caller.nid, linked.addr, caller.addr))
         if silence < GONE_SECONDS:

@@ -75,6 +75,8 @@ class ReplayingChooser(Chooser):
 
 
 class ReplayingNegotiator(Negotiator):
+    """Also raises a log from level 2."""
+
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         """With a rise from level 2, note in the catalog which machines have a state from there.
 
@@ -89,5 +91,7 @@ class ReplayingNegotiator(Negotiator):
 
 
 class ReplayingVersions(Versions):
+    """Can replay the logs of all releases."""
+
     negotiator_class = ReplayingNegotiator
     chooser_class = ReplayingChooser

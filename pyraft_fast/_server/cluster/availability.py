@@ -20,6 +20,8 @@ from pyraft_fast.future import Future
 
 
 class AvailabilityOwner(Protocol):
+    """The replica."""
+
     def caught_up_changed(self) -> None:
         """`is_current` has changed."""
 

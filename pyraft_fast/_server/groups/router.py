@@ -249,7 +249,8 @@ class Router:
         status = self.table[slot]
         is_held = status == LEAVING and self.touched is not None and self.touched.holds_clients
         if (status == HALTED or is_held) and not caller.is_queueing:
-            # A connection's later commands wait too, so a freeze that lasts gets quick refusals.
+            # A waiting command holds up its connection. So the wait counts from the start of the
+            # freeze, and once that has lasted, each command is refused quickly.
             seconds = WAIT_SECONDS - (self.gate.clock() - self._frozen_at) * (status == HALTED)
             moving = TryAgain(f"slot {slot} is moving to another group")
             return self._wait(caller, moving, max(seconds, BRIEF_WAIT_SECONDS))

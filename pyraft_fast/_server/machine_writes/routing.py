@@ -64,8 +64,8 @@ class CallTally:
     def clear_tally(self) -> None:
         self.schema_checksum = CHECKSUM_START
         self.call_count = 0
-        # A call is inside a transaction with WATCH. Only applying it shows whether it counts, so no
-        # later call can be executed before that.
+        # A call is inside a transaction that is logged as one EXEC, as after WATCH. Only applying
+        # it shows whether it counts, so no later call can be executed before that.
         self.has_watched_call = False
         # A command, such as a migration's step, may change what the calls behind it do.
         self.changes_meaning = False

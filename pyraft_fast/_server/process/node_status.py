@@ -94,7 +94,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "clients_max": service.front.clients_max,
         "evicted_clients": stats.evicted,
         "command_stats": replica.agreement.dispatch_table.command_stats,
-        "stage_times": {**replica.machines.driver.times},  # of the steps of machines' writes
+        "stage_times": {**replica.machines.driver.times},  # of machines' writes, by command
         "other_stats": (replica.agreement.dispatch_table.unknown, replica.paths.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),

@@ -18,6 +18,8 @@ from pyraft_fast._store.words import Words
 
 
 class AgreementOwner(VersionOwner, Protocol):
+    """What this subsystem needs from those after it."""
+
     def stall_ended(self) -> None:
         """The program can now run the entry at which the node has stalled."""
 
@@ -29,6 +31,8 @@ class AgreementOwner(VersionOwner, Protocol):
 
 
 class AgreementSubsystem(Subsystem):
+    """Owns `versions`, the `stall` and the `dispatch_table`."""
+
     def __init__(
         self, context: Context, connection_commands: Commands, owner: AgreementOwner
     ) -> None:

@@ -13,6 +13,8 @@ from pyraft_fast._server.replica.subsystem import Context, Subsystem
 
 
 class CheckOwner(Protocol):
+    """What this subsystem needs from those after it."""
+
     def data_differ(self) -> None:
         """Some node has other data than this one."""
 
@@ -24,6 +26,8 @@ class CheckOwner(Protocol):
 
 
 class CheckSubsystem(Subsystem):
+    """Owns the `monitor` and the `outcomes`."""
+
     def __init__(self, context: Context, agreement: AgreementSubsystem, owner: CheckOwner) -> None:
         host, loop, settings, system = context.host, context.loop, context.settings, context.system
         self.monitor = DivergenceMonitor(

@@ -21,6 +21,8 @@ from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
 
 
 class ClusterOwner(AvailabilityOwner, Protocol):
+    """What this subsystem needs from those after it."""
+
     def role_shown(self, before: RoleStatus, now: RoleStatus) -> None:
         """`Roles` has worked out which role the node shows."""
 
@@ -32,6 +34,8 @@ class ClusterOwner(AvailabilityOwner, Protocol):
 
 
 class ClusterSubsystem(Subsystem):
+    """Owns the role, the clocks, `availability` and repairs."""
+
     def __init__(
         self,
         context: Context,

@@ -25,6 +25,8 @@ from pyraft_fast._store.computed import ResultHeader
 
 
 class LogOwner(Protocol):
+    """What this subsystem needs from those after it."""
+
     def members_applied(self) -> None:
         """The applier has a new membership."""
 
@@ -42,6 +44,8 @@ class LogOwner(Protocol):
 
 
 class LogSubsystem(Subsystem):
+    """Owns the `applier`, and the writing and loading of snapshots."""
+
     def __init__(
         self,
         context: Context,

@@ -18,6 +18,8 @@ from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch
 
 
 class MachineSubsystem(Subsystem):
+    """Owns the pipeline's `driver`, and the time limits of calls."""
+
     def __init__(
         self,
         context: Context,

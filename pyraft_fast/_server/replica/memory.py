@@ -14,6 +14,8 @@ from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
 
 
 class MemorySubsystem(Subsystem):
+    """Owns `expiry` and the memory `limit`."""
+
     def __init__(
         self,
         context: Context,

@@ -20,6 +20,8 @@ from pyraft_fast.errors import RaftException
 
 
 class PathOwner(Protocol):
+    """What this subsystem needs from those after it."""
+
     def resume_senders(self) -> None:
         """Go on with the clients whose commands had to wait."""
 
@@ -28,6 +30,8 @@ class PathOwner(Protocol):
 
 
 class PathSubsystem(Subsystem):
+    """Owns the write path and the read path."""
+
     def __init__(
         self,
         context: Context,

@@ -173,8 +173,8 @@ class Replica:
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         """Do the periodic work. `peers` has the other nodes' status from consensus."""
         # The agreement comes after the memory, because its announcement says how full we are.
-        order = self.checks, self.cluster, self.log, self.memory, self.agreement, self.machines
-        for subsystem in order:
+        agreement, checks, paths, log, cluster, memory, machines = self._subsystems
+        for subsystem in checks, paths, cluster, log, memory, agreement, machines:
             subsystem.second_passed(peers)
         self._housekeeping.second_passed()
 

@@ -32,7 +32,7 @@ class Context:
 
 
 class RoleChange(NamedTuple):
-    """The role that the node now shows. It may be the same as before."""
+    """The role that the node now shows. It is often the same as before."""
 
     before: RoleStatus
     now: RoleStatus
@@ -48,6 +48,7 @@ class Subsystem:
     """Builds some of a replica's parts, and passes on the events that concern them.
 
     The replica calls these methods on all subsystems, in the order in which it has built them.
+    Only `second_passed` has another order.
     """
 
     def begin(self) -> None:
@@ -57,7 +58,10 @@ class Subsystem:
         """A consensus process has opened its files. That happens again if it is restarted."""
 
     def role_changed(self, change: RoleChange) -> None:
-        """The node has gained or lost the leadership, or knows another leader or term."""
+        """Consensus has reported a role, or has died. A shutdown calls only `stop`.
+
+        The node has lost the leadership if `before.role` is "leader" and `now.role` is not.
+        """
 
     def members_changed(self, members: Members) -> None:
         """An entry or a snapshot has brought a membership."""
@@ -66,7 +70,7 @@ class Subsystem:
         """A snapshot has replaced all data."""
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
-        """Do the periodic work, in an order of its own. `peers` has the other nodes' status."""
+        """Do the periodic work. `peers` has the other nodes' status."""
 
     def settings_changed(self) -> None:
         """CONFIG SET or the program has changed a setting."""

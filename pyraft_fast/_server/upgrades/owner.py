@@ -9,6 +9,8 @@ from pyraft_fast.future import Future
 
 
 class VersionOwner(Protocol):
+    """The replica."""
+
     def write_ahead(self, words: list[Any]) -> None:
         """Propose a system command, ahead of the clients' unsent writes."""
 
