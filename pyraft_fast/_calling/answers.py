@@ -45,6 +45,7 @@ def decode_answer(reply: object, has_details: bool = True) -> Any:
 
 
 def decode_resp(encoded: bytes) -> Any:
+    """Decode one reply in RESP3."""
     parser = ReplyParser(text=True, line_bytes_max=ANSWER_BYTES_MAX)
     parser.feed(encoded)
     (value,) = parser.take()

@@ -73,6 +73,8 @@ NOT_STORED: Final = (TooLate, Forgotten, OutOfMemory, NoPerm)
 
 
 class CommandKind(NamedTuple):
+    """The properties of a command that decide how it is sent."""
+
     is_write: bool = False
     is_read: bool = False  # if neither, it may have effects but gets no envelope, like CONFIG SET
     waits: bool = False  # it may block indefinitely
@@ -86,6 +88,7 @@ READ: Final = CommandKind(is_read=True)
 
 
 def kind_of(machine: type, method: Method) -> CommandKind:
+    """How a machine's command is sent."""
     is_write = method.is_write
     return CommandKind(is_write, not is_write, method.waits, 0, True, method, machine.__module__)
 

@@ -95,6 +95,8 @@ def take_frames(pending: bytearray) -> Iterator[bytearray]:
 
 
 class FrameReader:
+    """Turns the bytes of a connection into messages."""
+
     def __init__(self, unpack: Callable[[bytearray], list[Any]] = unpack_plain) -> None:
         self._unpack = unpack
         self._pending = bytearray()

@@ -41,6 +41,7 @@ cluster did not answer; 2 invalid flags, or a program that does not start.
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
+    """Carry out the command; returns the exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-versions-") as folder:
         path = os.path.join(folder, "backup")

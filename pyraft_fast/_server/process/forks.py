@@ -13,6 +13,8 @@ from typing import Final, Protocol
 
 
 class ForkCleanup(Protocol):
+    """An object that must be cleaned up in a forked child."""
+
     def forked(self) -> None:
         """Release inherited resources, and refuse further work."""
 

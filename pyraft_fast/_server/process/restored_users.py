@@ -19,6 +19,8 @@ NAMES_SHOWN: Final = 10
 
 
 class RestoredUsers:
+    """The users of a backup who can log in."""
+
     def __init__(self) -> None:
         self._names: list[str] = []
 

@@ -42,6 +42,7 @@ UNREAD_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
 
 
 def refusal() -> TryAgain:
+    """The error for a command that came too late."""
     return TryAgain("the node is stopping; the command was not executed")
 
 

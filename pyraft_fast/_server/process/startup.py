@@ -183,6 +183,7 @@ def _address_warnings(settings: Settings) -> list[str]:
 
 
 def host_of(address: str) -> str:
+    """The host in HOST:PORT."""
     return address.rpartition(":")[0].strip("[]")
 
 

@@ -30,6 +30,8 @@ CPU_AT, RSS_AT = 11, 21  # fields of /proc/PID/stat, counted after the name
 
 
 class Usage(NamedTuple):
+    """The resource usage of a process."""
+
     cpu_seconds: float
     memory_bytes: int
 

@@ -63,6 +63,7 @@ def module_globals() -> Iterator[tuple[str, dict[str, Any]]]:
 
 
 def stamp_code() -> CodeStamp:
+    """Describe the modules that this process has imported."""
     files = {}
     resolve = cache(os.path.realpath)
     for name, variables in module_globals():

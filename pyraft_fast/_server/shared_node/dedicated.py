@@ -83,6 +83,8 @@ class Request(NamedTuple):
 
 
 class Outcome(enum.IntEnum):
+    """How far the new process has come."""
+
     STARTED = 0
     NOT_IMPORTABLE = 1
     CONFIG_ERROR = 2
@@ -98,6 +100,8 @@ ERRORS: Final[dict[Outcome, type[Exception]]] = {
 
 
 class Report(NamedTuple):
+    """The answer to a `Request`."""
+
     outcome: Outcome
     reason: str = ""
 

@@ -24,6 +24,8 @@ from pyraft_fast.machines._state.store_view import StoreView
 
 
 class Mirror:
+    """Loads and updates the copy, runs reads on it, and wakes those that wait for a change."""
+
     def __init__(self, machines: Machines, store: Store) -> None:
         self.cluster = 0  # the cluster's id, known after the first copy
         self.is_loaded = False

@@ -221,6 +221,8 @@ class Owner:
 
 
 class ClientChannel(Channel):
+    """The connection to one client."""
+
     def __init__(self, owner: Owner) -> None:
         super().__init__()
         self._owner = owner

@@ -33,6 +33,8 @@ class NotImportable(Exception):
 
 
 class Program(NamedTuple):
+    """Where a worker's node comes from."""
+
     modules: list[str]  # those that make it, start it or have it in a global, in import order
     node_name: str  # MODULE:NAME, or "" if no module has it
     is_named: bool  # the user has given that name, with `--dedicated-from`

@@ -121,6 +121,7 @@ class CpuMeter:
 
 
 def cpu_seconds(pid: int) -> float:
+    """Return the CPU time that a process has used so far."""
     # This is clock_getcpuclockid(), which Python lacks. /proc counts only steps of 10 ms.
     with contextlib.suppress(OSError):
         return time.clock_gettime(~pid << 3 | 2)

@@ -25,6 +25,7 @@ class Prices(Machine):
 
 
 def main() -> None:
+    """Run the node until its input ends."""
     with raft.make_default_node(machines=[Prices]) as node:
         for question in map(json.loads, sys.stdin):
             prices = node.reading(question["level"]).sync[Prices]

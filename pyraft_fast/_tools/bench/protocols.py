@@ -17,6 +17,7 @@ Commands = Sequence[Sequence[str]]
 
 
 def encode(*words: str) -> bytes:
+    """Encode a command as RESP clients do."""
     encoded = (word.encode("utf-8", "surrogateescape") for word in words)
     parts = (b"$%d\r\n%b\r\n" % (len(word), word) for word in encoded)
     return b"*%d\r\n%b" % (len(words), b"".join(parts))

@@ -31,6 +31,8 @@ def allow(node: raft.RaftNode, key: raft.Key, limit: int, window_ms: int) -> int
 
 
 class Quota(Machine):
+    """Provides QUOTA.CHARGE."""
+
     used: dict[str, int]
 
     @write
@@ -43,6 +45,7 @@ class Quota(Machine):
 
 
 def main() -> int:
+    """Run the node until it is stopped."""
     node = raft.make_default_node(machines=[Quota], handlers=[allow])
     node.worker.handler["charge"] = [charge, "we", 2, 2]
     return node.run()

@@ -64,6 +64,7 @@ def load(data: Any, seconds: float, in_flight: int, keys: int, value_bytes: int)
 
 
 def main() -> None:
+    """Run the node until its input ends."""
     from pysyncobj import SyncObj, SyncObjConf  # type: ignore[import-not-found]
     from pysyncobj.batteries import ReplDict  # type: ignore[import-not-found]
 

@@ -46,6 +46,7 @@ or starts that node, and e deletes the data and starts over. Ctrl-C stops everyt
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     words = _program_words(args)
     backup = _backup(args)

@@ -37,6 +37,7 @@ exit status: 0 done; 1 no such machine, field or item, or no answer; 2 invalid f
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     named = in_one_cluster(read_cluster(args.address, args))
     words = ["RAFT.STATE", args.machine]

@@ -131,10 +131,12 @@ class Archive:
 
 
 def entries_name(cluster: str, first: int, last: int) -> str:
+    """The name of a file with entries."""
     return f"{cluster}-{first:012d}-{last:012d}.entries"
 
 
 def backup_name(cluster: str, index: int, seconds: float) -> str:
+    """The name of a snapshot."""
     return f"{cluster}-{index:012d}-{datetime.fromtimestamp(seconds, timezone.utc):{STAMP}}.backup"
 
 

@@ -20,6 +20,8 @@ SKEW_MS_MAX: Final = 1000  # between source and cluster, before the user is warn
 
 
 class Deadlines:
+    """Reads the deadlines of one source."""
+
     def __init__(self, source: ImportSource) -> None:
         self._source = source
         self._has_expiretime = True  # Redis 7.0 added it

@@ -36,10 +36,12 @@ def write_file(path: str, pieces: Iterable[bytes]) -> Meta:
 
 
 def shown(path: str, meta: Meta, contents: str = "the data") -> str:
+    """Describe a verified backup file in one line."""
     return describe(meta, os.path.getsize(path), contents)
 
 
 def describe(meta: Meta, size_bytes: int, contents: str = "the data") -> str:
+    """Describe a verified backup in one line."""
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall_ms_of(meta) / 1000))
     return f"{contents} as of {stamp} UTC, {size_of(size_bytes)}; all checksums match"
 

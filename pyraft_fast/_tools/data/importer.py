@@ -67,6 +67,7 @@ exit status: 0 everything was imported; 1 something was not, or the import faile
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
         raise ConfigError("--follow and --delete need a running server as the source, not a file")

@@ -53,6 +53,7 @@ def counting_command(value: Value) -> str:
 
 
 def length_of(value: Value) -> int:
+    """Count a collection's elements, as its command in COUNTING does."""
     kind, plain = value
     if kind == RECORD:
         return len(plain.value)

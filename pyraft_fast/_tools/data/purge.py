@@ -114,6 +114,7 @@ class Roll:
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     named = in_one_cluster(read_cluster(args.address, args))
     if not args.yes:

@@ -33,6 +33,8 @@ LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
 
 
 class RoundTotals(NamedTuple):
+    """The totals of one round."""
+
     keys: int
     sent: int
     removed: int

@@ -21,6 +21,7 @@ REPLY_BYTES_MAX: Final = 2**31 - 1
 
 
 def is_url(text: str) -> bool:
+    """Whether the source names a server rather than a file."""
     return "://" in text
 
 

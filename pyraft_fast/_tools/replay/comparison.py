@@ -58,6 +58,8 @@ Values: TypeAlias = Callable[[list[Any]], list[Held]]
 
 
 class LastWriter(NamedTuple):
+    """A row of `Trace.writers`: a key, and the command that probably wrote it last."""
+
     key: Any
     name: str  # of the command, or "" if none is known
     entry_index: int

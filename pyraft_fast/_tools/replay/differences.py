@@ -41,6 +41,8 @@ Held: TypeAlias = Sequence[Any]  # a key's packed value, and its deadline in ms 
 
 
 class ValueChange(NamedTuple):
+    """A difference in a reply or in a key."""
+
     what: str
     before: str
     after: str
@@ -61,6 +63,7 @@ THERE: Final = _Description("there")  # shown for a member that a set has
 
 
 def command_line(words: list[Any]) -> str:
+    """A command as a person would type it."""
     return one_line(" ".join(shown_word(word) for word in decode_raw(words)))
 
 
@@ -68,6 +71,7 @@ def command_line(words: list[Any]) -> str:
 
 
 def pack_value(value: Any) -> Packed:
+    """Pack a reply or a stored value."""
     if isinstance(value, RaftException):
         return packb([TEXT, f"error: {value.wire()}"])
     try:
@@ -134,6 +138,7 @@ def held_in(path: str, keys: Sequence[Any]) -> list[Held]:
 
 
 def answers_apart(before: Packed, after: Packed) -> Iterator[ValueChange]:
+    """The difference of two answers, if there is one."""
     if before != after:
         where, *texts = difference(before, after)
         yield ValueChange(f"answer{where}", *texts)

@@ -87,6 +87,7 @@ def forecast(
 def machine_forecast(
     store: Store, machines: Registry, retired: Collection[str] = ()
 ) -> dict[str, list[Any]]:
+    """The part of `forecast` that concerns machines."""
     # As in a cluster, the level stays as it is while a machine's items are being converted.
     if not is_converting(store):
         _raise_level(store)

@@ -19,6 +19,7 @@ BREAKS_RULES: Final = (
 
 
 def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
+    """The report; `warnings` are about files that could not be used."""
     summary, program, before = verdict.summary, verdict.program, verdict.before
     last, commands = summary["index"], _count(summary["commands"], "command")
     entries = f"entries {verdict.start.index + 1} to {last} ({commands})"

@@ -29,6 +29,8 @@ Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
 
 class CommandObserver(Protocol):
+    """Records something about each command in the log."""
+
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command in a function that runs it, records it, and returns its reply."""
 

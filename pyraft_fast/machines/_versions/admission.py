@@ -112,6 +112,7 @@ def admit_other(lineage: Lineage, caller: Lineage, wanted: int) -> Machine:
 
 
 def other_mismatch(lineage: Lineage, wanted: int) -> TryAgain:
+    """The error for a command that calls a version of this machine which is not in charge."""
     return needs_other(lineage.transaction.command, lineage.name, wanted, lineage.active)
 
 

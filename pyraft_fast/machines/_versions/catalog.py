@@ -138,6 +138,7 @@ def common_spelling(path: str) -> str:
 
 
 def decode(data: bytes | None) -> CatalogEntry:
+    """The entry that `encode` wrote, or an empty one for None."""
     return CatalogEntry() if data is None else msgspec.json.decode(data, type=CatalogEntry)
 
 

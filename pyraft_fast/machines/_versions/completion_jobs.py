@@ -27,6 +27,8 @@ from pyraft_fast.machines._versions.schema import record_fields
 
 
 class CompletionJobs:
+    """Chooses and runs the completions of one machine."""
+
     def __init__(self, context: JobContext) -> None:
         self._context = context
         self._lineage = context.lineage

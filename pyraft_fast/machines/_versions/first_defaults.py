@@ -53,6 +53,8 @@ def constant_defaults(form: ValueType) -> dict[str, bytes]:
 
 
 class FirstDefaults:
+    """Adds first defaults to the values of one store as they are read."""
+
     def __init__(self) -> None:
         # The encoded defaults, by the record's codec and the field's stored name.
         self._first: dict[tuple[Codec, str], bytes] = {}

@@ -42,6 +42,7 @@ REDECLARE: Final = "declare that member again, and put the new ones after it"
 
 
 def labels_of(shape: Shape, is_legacy: bool = False) -> dict[str, Labels]:
+    """The labels of each field of a class that has any."""
     found = {name: labels(form.codec, "", is_legacy) for name, form in shape.fields.items()}
     for name, (keys, values) in shape.tables.items():
         key_labels = labels(keys.codec, ".keys()", is_legacy)

@@ -42,6 +42,8 @@ class PreparedSwitch(Protocol):
 
 
 class Lineage:
+    """All versions of one machine on one node."""
+
     def __init__(
         self,
         transaction: MachineTransaction,

@@ -70,6 +70,7 @@ class Plan:
 
 
 def reasons_in(verdicts: Sequence[Verdict], *severities: Severity) -> list[str]:
+    """The reasons of the verdicts that have one of these severities."""
     return [reason for one in verdicts if one.severity in severities for reason in one.reasons]
 
 

@@ -45,8 +45,10 @@ def failure_text(error: Exception) -> str:
 
 
 def needs_other(command: str, machine: str, wanted: int, active: int) -> TryAgain:
+    """The error for a command that calls a version which is not in charge."""
     return TryAgain(f"'{command}' {_NEEDS_OTHER} {wanted} of {machine}, which has version {active}")
 
 
 def ended_early() -> StorageError:
+    """The error for a child process that has left no result."""
     return StorageError(f"{_ENDED_EARLY}, from a crash or for lack of memory or disk space")

@@ -45,6 +45,8 @@ INTERNAL_MACHINES: Final = ("leader-tasks",)
 
 
 class Registry(MachineVersions):
+    """Holds the lineage and the migration driver of each machine."""
+
     def __init__(
         self, transaction: MachineTransaction, executor: Executor, old_logs: OldLogs
     ) -> None:

@@ -20,6 +20,8 @@ from pyraft_fast.machines._versions.problems import Problem
 
 
 class Phase(IntEnum):
+    """How far a machine's current attempt to migrate has come."""
+
     UNREHEARSED = 0
     REHEARSED = 1
     CONVERTED = 2  # its converted values have been sent ahead

@@ -46,6 +46,7 @@ TABLE: Final = "table"
 
 
 def schema_of(shape: Shape, is_legacy: bool = False) -> Schema:
+    """The schema that a class stores."""
     schema = {
         name: stored_type(form, is_legacy) for name, form in shape.fields.items() if name != VERSION
     }

@@ -60,6 +60,7 @@ class Step(NamedTuple):
 
 
 def step_words(lineage: Lineage, command: str, action: str, *arguments: Any) -> list[Any]:
+    """Return the log entry for a machine's next step."""
     return [command, lineage.name, lineage.entry.serial, action, *arguments]
 
 

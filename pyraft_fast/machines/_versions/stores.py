@@ -27,4 +27,5 @@ def swap(databases: Databases[Store], store_name: str, other: str) -> None:
 
 
 def size_of(stored: Any) -> int:
+    """About how many bytes a stored value takes."""
     return len(stored) if isinstance(stored, str | bytes) else 8

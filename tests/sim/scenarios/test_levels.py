@@ -35,7 +35,9 @@ def test_a_repair_raises_the_level_once_every_node_has_reported_its_release() ->
         cluster.simulation.diverging.struck = cluster.now  # so the alarm is not a false one
         odd_ones.add(odd.nid)
         with pytest.MonkeyPatch.context() as patch:  # as if the leader had only just started
-            patch.setattr(other.service.replica.agreement.versions.announcer, "announce", lambda:
-            None) del versions.announcer.peers._received[other.nid] client.call("stamp")
+            announcer = other.service.replica.agreement.versions.announcer
+            patch.setattr(announcer, "announce", lambda: None)
+            del versions.announcer.peers._received[other.nid]
+            client.call("stamp")
             cluster.run_until(lambda: leader.host.store.databases.repairs.count)
         cluster.run_until(lambda: leader.info["level"] == rules.RECURRING_DIFFERENCES, 3.0)
