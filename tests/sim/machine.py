@@ -39,7 +39,7 @@ from tests.sim.disk import FakeDisk, Trap
 from tests.sim.hosts import Program
 from tests.sim.ledgers import RELEASES
 from tests.sim.loop import Process
-from tests.sim.programs import new_worker, table_offset_of
+from tests.sim.programs import new_worker, worker_of
 from tests.sim.system import ProcessExit, consensus_system, serving_system
 from tests.sim.znodes import PortlessServer
 
@@ -62,7 +62,7 @@ class SimHost:
         if not os.environ.get(SHIPPED_SIZES):
             self.store.data.pack(1)
         self.data_lock = RLock()
-        self.worker_map = {0: table_offset_of(machine.program)}
+        self.worker_map = {0: worker_of(machine.program)}
         self.worker = self.worker_map[0]
         self.service: Any = None
         if "machines" in machine.simulation.shape.kinds:

@@ -113,7 +113,7 @@ def is_misdeclared(programs: set[int]) -> bool:
     return programs == {1, 2}
 
 
-def table_offset_of(program: int) -> Any:
+def worker_of(program: int) -> Any:
     """Return the worker with the command tables of one version."""
     if program not in WORKERS:
         WORKERS[program] = new_worker(program)
