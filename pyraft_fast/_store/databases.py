@@ -260,7 +260,6 @@ class Databases(Generic[StoreT]):
         """Drop unused scan indexes, and start jobs to pack idle values and resize hash tables."""
         for store in self.all():
             store.scans.second_passed()
-            # Each call does one step, and returns whether enough is left for a job.
             if store.data.cool_some(1):
                 store.background_jobs.add(store.cool)
             if store.data.grow_some():

@@ -29,8 +29,6 @@ def do_repair(context: Context, words: Words) -> None:
     """Apply `REPAIR *declaration`, which says whose data count after the nodes have differed."""
     store, declaration = context.store, Declaration(*words[1:])
 
-    # Several nodes may declare the same repair, and only the first entry counts. The deadline keeps
-    # a node that was cut off from overruling the others much later.
     is_valid = store.now_ms <= declaration.deadline_ms
     if is_valid and declaration.number == store.databases.repairs.count + 1:
         store.databases.repairs.record(declaration)

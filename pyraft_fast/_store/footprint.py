@@ -73,7 +73,6 @@ class Footprint:
             self._rest_seconds -= 1
         elif self._is_releasing or self._has_slack():
             self._rest_seconds = 0  # the pause that `_has_slack` has set would delay the release
-            # `release` returns True once it has finished.
             self._is_releasing = not release(POOLS_PER_SECOND)
             if not self._is_releasing:
                 self._slack_bytes = resident_bytes()[1] - self._measure()

@@ -102,8 +102,6 @@ class FullChecks:
         name = name_of(store, key)
         handlers = sorted(filter(None, store.tracker.stored.unchecked.pop(key, ())))
         suspects = f" after {', '.join(handlers) or 'a handler'}"
-        # The constructor does the walk, and replaces the enums. If it gives up, at the limit or at
-        # a cycle, `check.values` exceeds VALUES_MAX and `check.digest` is 0.
         check = FullCheck(store.data, key, VALUES_MAX)
         # Nodes compare only the number, so the name may hold this node's own list of handlers.
         self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
@@ -122,8 +120,7 @@ class FullChecks:
             self._warnings.warn(only_handler, LATE_ENUM, name)
 
         # A list or dict that is stored in two places becomes two here, at the same entry on all
-        # nodes. `surveys` is true from the level that does so, `rules.SEPARATE_PARTS`. A value
-        # within the limit has no cycle, which `separate_shared` requires.
+        # nodes. A value within the limit has no cycle, which `separate_shared` requires.
         separates = store.tracker.stored.surveys and check.values <= VALUES_MAX
         if separates and separate_shared(store.data, key, copy_other):
             self._warnings.warn(only_handler, SHARED_PART, name)

@@ -140,7 +140,6 @@ class Watches:
             known[key] = None
             self._by_key.setdefault(key, {})[watch] = None
         self._size += cost_of(new)
-        # Have the keyspace call `touched`, `fetched` and `put_back` for the keys in this dict.
         self._store.tracker.listeners.watch(self._by_key, self)
 
     def is_intact(self, watch: Watch) -> bool:

@@ -199,6 +199,5 @@ def _values(variable: Variable) -> list[ast.AST]:
 def _is_own_object(names: Names, variable: Variable) -> bool:
     """Whether the variable holds an instance of one of the program's classes."""
     calls = [value for value in _values(variable) if isinstance(value, ast.Call)]
-    # `lineage` lists a class and its bases, and gives those of libraries as strings.
     classes = [kind for call in calls for kind in names.lineage(variable.module, call.func)]
     return any(not isinstance(kind, str) for kind in classes)

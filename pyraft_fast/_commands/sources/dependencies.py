@@ -285,7 +285,6 @@ class Dependencies:
         """Count a class's header and fields. Most methods wait until counted source names them."""
         if not self._is_new("class", node):
             return
-        # The libraries from which this class inherits. `lineage` gives their classes as strings.
         bases = {
             package(base) for base in self._names.lineage(module, node) if isinstance(base, str)
         }

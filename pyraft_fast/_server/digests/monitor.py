@@ -159,7 +159,6 @@ class DivergenceMonitor:
         if not self._state.is_halted:
             self._send_report()
             self._release_if_confirmed()  # a sole voter gets no report that would do it
-        # `names` stays empty until the search has found the commands that differ.
         if not self.search.names:
             for nid, peer in self.comparer.differing().items():
                 self.search.begin(nid, peer)
@@ -255,8 +254,6 @@ class DivergenceMonitor:
 
     def halt(self, text: str, describe: Callable[[], str]) -> None:
         """Stop serving at once, write the divergence marker, and exit after HALT_SECONDS.
-
-        The marker is a file that keeps the node from starting again with these data.
 
         `text` must fit after "this node's". `describe` says where the difference began. It is
         called just before the exit, when the culprit search has had time to finish.

@@ -95,8 +95,6 @@ class OutcomeLog:
         self._loop = loop
         self._settings = settings
         self._versions, self._stall = versions, stall
-        # It collects the current entry's digests. `is_on` is False at levels that have no outcomes,
-        # and `has_handlers` is True once any write handler has run.
         self._outcome: Outcome = host.store.outcome
         self._files: OutcomeFiles | None = None
         self._incarnation = 0
@@ -127,9 +125,8 @@ class OutcomeLog:
         except OSError as error:
             self._warn_of_disk(error)
 
-        # If the program has write handlers (writes that belong to no machine), take the checksums
-        # of its files now. Later, clients would have to wait for that, and a deployment may have
-        # replaced the files.
+        # If the program has write handlers, take the checksums of its files now. Later, clients
+        # would have to wait for that, and a deployment may have replaced the files.
         self._program_files.read()
         self._versions.refresh()
         if not all(
@@ -191,7 +188,6 @@ class OutcomeLog:
         has_run_edits = not versions.chooser.accepted.keys().isdisjoint(versions.chooser.used)
         if not has_run_edits or versions.chooser.may_accept or not is_under_dev():
             return False
-        # In each database, `unchecked` maps such containers' keys to the handlers that read them.
         stores = self._host.store.databases.selectable()
         return any(any(store.tracker.stored.unchecked.values()) for store in stores)
 

@@ -238,8 +238,6 @@ class Reload:
         self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
         self.allow_snapshot()
         self._error, self._keeps_own_data, self._ask_at = error, True, 0.0
-        # Let our newest handlers stand in for the agreed versions, and work out anew which commands
-        # we cannot run. The stall's next poll then resumes the log.
         self._versions.chooser.set_lenient(True)
 
     def second_passed(self) -> None:

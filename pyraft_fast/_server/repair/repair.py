@@ -105,11 +105,7 @@ class Repair:
                 self._warn_of_repair(info["last_repair"])
 
     def _resume_after_restarts(self) -> None:
-        """As leader, propose to end the suspensions whose cause a restart may have removed.
-
-        A suspension records the two *sides* of its difference, such as nodes 1 and 2 against node
-        3. Once all nodes of either side have been restarted or removed, their settings may agree.
-        """
+        """As leader, propose to end the suspensions whose cause a restart may have removed."""
         start_times = self._versions.announcer.start_times()
 
         def has_gone(nid: str, started_ms: int) -> bool:
@@ -189,7 +185,6 @@ class Repair:
             return self._is_deadlocked(now - self._undecided_at)
 
         self._undecided_at = None
-        # `differs` is the first index at which that node is known to differ.
         return self._comparer.agreed() >= max(peer.differs for peer in differing.values())
 
     def _is_deadlocked(self, waited: float) -> bool:
@@ -228,9 +223,6 @@ class Repair:
             culprit = ""
         suspects = self._suspects() if culprit == FULL_CHECK else []
 
-        # `at` and `sums` identify our data, by the last applied index and the sums of the digests
-        # up to it. The deadline keeps a node that was cut off from overruling the others much
-        # later.
         declaration = Declaration(
             number=self._repairs.count + 1,
             deadline_ms=self._clocks.now_ms() + VALID_MS,
@@ -295,10 +287,10 @@ class Repair:
     def _culprit(self) -> str:
         """Return the handler or script that differed first, or "" if there is none to suspend.
 
-        Built-in commands are never suspended. Neither are the writes of machines (the program's
-        replicated classes), since one node runs them and the others only store the results. The
-        result is FULL_CHECK if the difference showed only in the later check of a large container
-        (`digests.check_scheduler`), which several handlers may have changed.
+        Built-in commands are never suspended. Neither are the writes of machines, since one node
+        runs them and the others only store the results. The result is FULL_CHECK if the difference
+        showed only in the later check of a large container (`digests.check_scheduler`), which
+        several handlers may have changed.
         """
         found, versions = self._monitor.search.names, self._versions
         first = found[0] if found else ""

@@ -251,7 +251,6 @@ class Negotiator:
             if not self._announcer.machines.machine_of(key)
         ]
         known = [agreement.commands.get(key, ()) for key in keys]
-        # Look for a handler that is not listed yet, or is refused only because of awaited nodes.
         return any(
             not isinstance(handler_version, HandlerVersion) and silent.issuperset(handler_version)
             for handler_version in known
@@ -291,8 +290,6 @@ class Negotiator:
                 if isinstance(handler_version, HandlerVersion)
                 and not self._announcer.machines.machine_of(key)
             },
-            # Checksums of each handler's source, if our preferred version (`[:1]`) is the agreed
-            # one.
             "definitions": {
                 key: dict(self._announcer.functions.definitions.get(key, {}))
                 for key, handler_version in commands

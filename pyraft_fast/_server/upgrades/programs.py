@@ -108,7 +108,6 @@ def _offer_of(
     handler_version = handler_version_of(function, version, is_stated)
     definitions: Definitions = {}
     if not (spec.machine or is_stated):
-        # If we have wrapped a function with typed parameters, `adapts` is that function.
         source = source_of(declared(function).adapts or function, _declarations(function))
         definitions = source.checksums_by_name
         handler_version = handler_version._replace(

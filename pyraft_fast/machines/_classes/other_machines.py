@@ -68,8 +68,6 @@ class EarlierMachine:
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:
-        # The refusal is a TryAgain. `uncatchable` makes it fail the command even if the program
-        # catches it, except in an old log.
         raise self._transaction.uncatchable(self._refusal)
 
     # The unused parameter `value` lets the same function refuse assignments.

@@ -55,9 +55,7 @@ class Savepoint:
         # The dicts that `note_order` has saved, by id, each with its keys in their old order.
         self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
 
-        # The functions that undo the call, to be run in reverse. `assignments` tracks assignments
-        # to whole dicts, such as `self.orders = {}`, and is None until the first one. Its
-        # `checkpoint` returns a function that brings back those that have been made so far.
+        # The functions that undo the call, to be run in reverse.
         self._undo_actions: list[Callable[[], Any]] = [
             partial(setattr, transaction, "assignments", transaction.assignments)
         ]
@@ -69,8 +67,6 @@ class Savepoint:
         if (id(view), name) not in self._noted:
             self._noted.add((id(view), name))
 
-            # `note_rollback` runs last, and tells the indexes. If the view's count of `edits` has
-            # moved since now, it also drops the cached order of keys.
             self._undo_actions.append(partial(view.note_rollback, name, view.edits))
             # The item's decoded value, pending change and expiry. GONE stands for an absent entry.
             for items in (view.held, view.changes, view.deadlines):
@@ -122,8 +118,7 @@ class Savepoint:
 
     def roll_back(self, transaction: MachineTransaction) -> None:
         """Undo everything since the savepoint."""
-        # `self.orders = {}` only rebinds the attribute until the command ends. `undo` takes back
-        # all such assignments, and an action then repeats those from before the call.
+        # `self.orders = {}` only rebinds the attribute until the command ends.
         if transaction.assignments is not None:
             transaction.assignments.undo()
         for undo in reversed(self._undo_actions):

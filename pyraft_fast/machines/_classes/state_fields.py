@@ -151,8 +151,6 @@ class StateFields:
 
     def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
         """Tell a type to delete the field at the path `given`. `start` is the path to that type."""
-        # The program may abbreviate a path. So we get each full path that it may mean, and whether
-        # `given` is a valid way to name that (`_values.places`).
         spellings = spellings_of(form.codec, given)
         valid_paths = [path for path, is_valid in spellings.items() if is_valid]
 
@@ -226,7 +224,6 @@ def _table_class(
         )
 
     if origin is not defaultdict:
-        # `Leases` is a table whose items do not age while the cluster is down.
         return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
     try:
         factory = getattr(default, "default_factory", None) or factory_of(values.codec)

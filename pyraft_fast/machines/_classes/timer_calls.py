@@ -82,7 +82,6 @@ class TimerCalls:
         ]
 
         for form, at in _with_records(method, words):
-            # This yields each record in the argument, at any depth, with its data and its codec.
             for record in records_in(form.codec, words[at], values[at]):
                 _refuse_renamed(method.name, record)
         return values
@@ -144,7 +143,6 @@ class TimerCalls:
     def _method_for_level(self, command: str) -> Method:
         """Return a write's `Method`, with the codecs that all nodes know at the cluster's level."""
         # `transaction.rules` may be out of date, since migrations call this between commands too.
-        # `writer_of` returns the form itself, unless older nodes need an earlier encoding.
         rules = self._transaction.current_rules()
         method = self.writes[command]
         is_current = all(rules.writer_of(form) is form for form in method.forms)
@@ -173,8 +171,6 @@ def _refuse_renamed(command: str, record: Record) -> None:
     """
     given = record.codec.by_name(record.data)
     codec = record.codec
-    # `codec.fields` pairs each field with the codec of its value. A field has an `own_name` only if
-    # it is annotated with `Stored(name=...)`.
     lacking = [
         (field, inner)
         for field, inner in codec.fields

@@ -187,8 +187,7 @@ class Feed:
         A reader that woke at a command's first change would take the GIL from the command, and go
         back to sleep before its second.
         """
-        # `deferred` is a dict only while the node applies a slice of the log, after which it calls
-        # each key once. If no reader waits, there is nothing to put off.
+        # If no reader waits, there is nothing to put off.
         deferred = self._store.changes.deferred
         if deferred is not None and self._waiting:
             deferred[self._wake_now] = None

@@ -27,8 +27,6 @@ class FrozenItems:
         self.view = view
         self._names = list(dict.keys(view.data))
         self._stored = list(dict.values(view.data))
-        # Set if a release has changed the default of a field that old items still lack. Those must
-        # keep the first default, which its `completed` fills in.
         self._first_defaults = view.first_defaults
         self._by_key: dict[Any, Any] | None = None
         self._shared_values: list[Any] | None = None

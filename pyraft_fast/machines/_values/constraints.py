@@ -161,7 +161,6 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
     elif models.is_record(outer):
         hint = Any
     else:
-        # A scalar has been lifted already, but its validator may expect text. `parsed` tries both.
         return partial(validation.parsed, models.adapter(annotate(hint, metadata)))
     return partial(
         validation.run_validator, models.adapter(annotate(hint, metadata)).validate_python

@@ -95,7 +95,6 @@ class Comparison:
         """Whether two values of an attribute are alike, apart from objects in the fields.
 
         This adds nothing to `differences`. Records inside the values are compared by fields alone.
-        `readback` also calls it, to ask whether an attribute is still as it was when loaded.
         """
         before = self.differences, self._undeclared
         self.differences, self._undeclared, self._seen = [], [], {}

@@ -88,8 +88,7 @@ class Opaque(PseudoScalar):
         if value is None and self.is_optional:
             return None
         if self._is_iterable and not purpose.is_legacy:
-            # Writing would use up an iterator, and `_check` needs the items again. `listed` raises
-            # TypeError if there are too many, as in an endless generator.
+            # Writing would use up an iterator, and `_check` needs the items again.
             value = listed(value)
         if purpose.warns and isinstance(value, Iterator):
             notices.warn_used_up(self.place, type(value).__name__)

@@ -188,7 +188,6 @@ def _message(difference: Difference) -> tuple[Any, ...]:
         case Change.VALUE:
             return "a %s comes back with another value: declare a type that holds all of it", name
 
-    # The remaining case is Change.CLASS.
     if type(back) is float and isinstance(given, int | Decimal):
         return (
             "a number is rounded, because float is declared: declare %s to keep all its digits",

@@ -104,8 +104,7 @@ class Tagged(Choice):
         # classes are equal, and a refund with a NaN does not even equal its own copy.
         comparison = Comparison(value, back)
         loses_class = is_renamed = False
-        # `conversions` has a pair for each class in `value` that has become another in `back`. A
-        # migration may pass a `v1.Refund`, which no alternative has. It should then become the
+        # A migration may pass a `v1.Refund`, which no alternative has. It should then become the
         # class of the same name, and not a `Payment`.
         for given, made in comparison.conversions:
             loses_class |= given in self.confusable_classes

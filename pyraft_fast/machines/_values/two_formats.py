@@ -100,7 +100,6 @@ class TwoFormats(PseudoScalar):
         if value is None and self.is_optional:
             return None
         # We may lower the value several times, and an iterator would be empty after the first.
-        # `listed` makes a list of the value, and `drained` of each iterator inside it.
         if self.is_iterable and type(value) is not list:
             value = drained(listed(value))
         # A `Generator` is loaded as an iterator, which can be read once. An `Iterable` is a list.
@@ -199,8 +198,7 @@ class TwoFormats(PseudoScalar):
             # Pretend that a default is missing. The leader rewrites values that lack one in the
             # background, and thereby moves this value to the exact format.
             purpose.lacks_default = True
-        # pydantic validates an iterable lazily. `drained` reads it into a list now, and
-        # `run_validator` turns any error that this raises into our ValidationError.
+        # pydantic validates an iterable lazily. `drained` reads it into a list now.
         return validation.run_validator(drained, json_codec.lift(self.for_pydantic(data), purpose))
 
     def for_pydantic(self, data: Any) -> Any:

@@ -124,10 +124,7 @@ class UnknownFields:
         return item.value
 
     def note(self, value_type: ValueType, data: Any, value: Any) -> None:
-        """Remember the records of a value that was made from these data, such as an argument.
-
-        `records_in` walks the data and the value side by side, and pairs each record with its data.
-        """
+        """Remember the records of a value that was made from these data, such as an argument."""
         for record in records_in(value_type.codec, data, value):
             self.lifted(record.codec, record.value, record.unknown)
 

@@ -89,9 +89,7 @@ def _records(
     `outer` has the paths of the types around it. `homes` has the one path of each record, in
     a type with too many paths to list.
     """
-    # Data that pydantic has written do not follow our codecs, and are searched in another way. A
-    # `TwoFormats` type, such as `Iterable`, has such data unless they are marked as ours, as in
-    # `["@exact", data]`.
+    # Data that pydantic has written do not follow our codecs, and are searched in another way.
     if isinstance(codec, TwoFormats) and codec.json_codec is not None and not is_marked(data):
         data = codec.for_pydantic(data)
         codec = codec.json_codec

@@ -86,7 +86,6 @@ def hello(connection: Connection, words: Words) -> object:
     # This form is our own. It has no password, and so does not need `identify`.
     if len(words) == 3 and words[2].upper() == "IDENTITY":
         return Map({**_greet(connection, words[:2]), **_identity(connection)})
-    # After a wrong password, `identify` catches up with the log and tries once more.
     return permissions.identify(connection, words, lambda: _greet(connection, words))
 
 

@@ -23,7 +23,6 @@ def in_steps(command: BoundCommand, read_level: ReadMode, calls: CallQueue) -> B
     """
 
     def read(node: Context, words: Words) -> object:
-        # Without this flag, as in a transaction, the handler builds its whole answer at once.
         node.store.background_jobs.may_answer = True
         try:
             return command.function(node, words)

@@ -222,7 +222,6 @@ def show_own_call(front: Front, words: Words) -> None:
     One worker of a web server runs the node. Without this, a monitor would see the calls of all
     workers but that one.
     """
-    # `source_of` tells where a machine's call comes from, and is None for any other command.
     if not front.workers or source_of(words) is not PROGRAM:
         return
     # The ZooKeeper port serves its clients by calling a machine. Those calls may hold passwords.

@@ -164,7 +164,6 @@ class Permissions:
             caller.provisional = None
             if rules_at_login is None or rules_at_login == caller.user.encode():
                 continue
-            # `last_command` names the latest connection command, and is empty if there was none.
             if connection.last_command or self.begin(connection) is not None:
                 self._close(connection)
 
@@ -182,9 +181,6 @@ class Permissions:
             return None
 
         denial = self._denial(caller.user, words)
-        # If StackExchange.Redis may not read the number of databases, any reply to CLUSTER NODES
-        # makes it assume a Redis Cluster and reject all databases but 0. `refuse_probe` gives such
-        # a client a standalone server's error, and returns None for all others.
         if denial is None and command.name == "cluster" and self._front.gate.router is None:
             return refuse_probe(connection.info.lib_name, caller.user, words)
         # A command with a forbidden option is queued, so that it fails alone at EXEC. Refusing it

@@ -52,7 +52,6 @@ class Replication(ParkedReply):
         self._host = host
         self._loop = loop
         self._wanted = wanted
-        # A timeout of 0 means no limit.
         self._until = self._loop.time() + (wanted.timeout_ms / 1000 or math.inf)
         self._pause_seconds = FIRST_PAUSE_SECONDS
         self._index: int | None = None

@@ -84,9 +84,8 @@ class StartupAccess:
     def allows(self, words: Words, is_local_read: bool = False) -> bool:
         """Whether a command may run under the users as this node last knew them.
 
-        A command's spec says whether it is `harmless`, as AUTH is, or `leaderless`: needed to
-        inspect a node that cannot catch up. The gate never asks about writes, or about reads that
-        need other nodes. It holds those back itself.
+        The gate never asks about writes, or about reads that need other nodes. It holds those back
+        itself.
         """
         if self._is_outdated or self._loop.time() < self._grace_until:
             return False

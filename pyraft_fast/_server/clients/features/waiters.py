@@ -300,8 +300,8 @@ class Waits:
     def _tried(self, attempt: WaiterCall, value: object) -> None:
         """Act on the result of an attempt: answer the caller, or let it go on waiting.
 
-        `value` is a `Wait`, an answer or an error. The errors in SURELY_NOT guarantee that the
-        attempt had no effect. A waiter has `keys` only once it has been parked.
+        `value` is a `Wait`, an answer or an error. A waiter has `keys` only once it has been
+        parked.
         """
         waiter = attempt.waiter
         waiter.is_trying = False

@@ -43,8 +43,6 @@ class ClientWatches:
         self._log = log
         self._databases = front.host.store.databases
         watches = front.host.store.watches
-        # The store's handler of a logged EXEC calls `execute`. `runs_replicated` tells the store
-        # whether the running command runs on all nodes, or is a read on this one.
         watches.execute = self._execute
         watches.runs_replicated = log.runs_replicated
         self.by_client: dict[Connection, WatchEntry] = {}
@@ -66,11 +64,8 @@ class ClientWatches:
         if known is None:
             known = self._new()
 
-        # Only the first WATCH in a database creates the watch. A later one must not revive a watch
-        # that has been broken in between.
         number = database_of(client.target)
         is_new = number not in known.databases
-        # The database's number is appended as a last word, unless it is 0.
         words = [WATCH, list(known.watch), keys, is_new]
         if number:
             words.append(number)

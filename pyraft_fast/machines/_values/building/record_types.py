@@ -88,8 +88,6 @@ def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
                     inner, storage = _plain_field(builder, hints[field.name])
             fields.append((field.stored_as(storage), inner))
     except TypeError as error:
-        # The codec stays registered, and later uses of the class will find it. `abandon` makes it
-        # refuse to store records, which would lose all their fields.
         builder.abandon(codec, error)
         raise
 
