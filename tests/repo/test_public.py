@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import re
 import subprocess
 import sys
@@ -67,3 +68,9 @@ assert pyraft_fast.machines.versions.catalog.__name__ == "pyraft_fast.machines._
 def test_a_mistyped_path_is_reported_as_it_was_written(name):
     with pytest.raises(ModuleNotFoundError, match=f"No module named '{name}'"):
         import_module(name)
+
+
+@pytest.mark.parametrize("name", ["ConfigError", "SETTINGS", "Setting", "VERSION"])
+def test_raft_keeps_the_names_that_releases_have_had(name: str) -> None:
+    """The module no longer uses them, so they look like imports to tidy away."""
+    assert hasattr(importlib.import_module("pyraft_fast.raft"), name)
