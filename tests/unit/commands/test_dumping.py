@@ -219,7 +219,6 @@ def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any
         ["restore", "a", "0", good, "idletime"], ["restore", "a", "0", good, "nonsense"],
         ["restore", "a", "0", good[:-1], "replace"], ["restore", "a", "0", "", "replace"],
         ["restore", "a", "0", "x" * 30, "replace"], ["get", "a"],
-        ["restore", "a", "0", sealed(data, 200), "replace"],
         ["restore", "a", "0", sealed(b"\x00\x3fab"), "replace"],
         ["restore", "a", "0", sealed(b"\x63\x01a"), "replace"],
         ["restore", "a", "0", sealed(b"\x01\x00"), "replace"],
@@ -228,6 +227,8 @@ def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any
         ["exists", "a"], ["restore", "a", "100000000", good], ["ttl", "a"],
         ["restore", "a"], ["dump"],
     ]  # fmt: skip
+    if ours.store.level < LEVEL:  # today, unlike Redis, we read known types of any version
+        commands.append(["restore", "a", "0", sealed(data, 200), "replace"])
     for command in commands:
         try:
             expected: Any = plain(theirs(*command))
