@@ -63,14 +63,14 @@ nav:
       - web.md
       - background.md
       - ready.md
-      - testing-programs.md
+      - testing.md
       - debugging.md
       - changing.md
       - large-jobs.md
       - migrations.md
       - zookeeper.md
   - Operate:
-      - deploy-app.md
+      - deploy.md
       - production.md
       - operations.md
       - sizing.md
@@ -81,7 +81,7 @@ nav:
       - monitoring.md
       - upgrading.md
       - troubleshooting.md
-      - sharding.md
+      - groups.md
   - Look up:
       - api.md
       - commands.md

@@ -18,7 +18,7 @@ extraArgs: [] # more flags, such as --reads=lease
 env: [] # as in a container
 
 replicas: 3
-groups: 1 # with more, applications need a cluster client; see docs/sharding.md
+groups: 1 # with more, applications need a cluster client; see docs/groups.md
 
 # For each pod, in Mi or Gi. Each group's node needs 160Mi for itself. Half of the rest is shared
 # out as --maxmemory, and snapshots need the other half.

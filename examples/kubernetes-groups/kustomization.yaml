@@ -1,4 +1,4 @@
-# Three groups on the three pods of ../kubernetes; see docs/sharding.md.
+# Three groups on the three pods of ../kubernetes; see docs/groups.md.
 # Group n has the ports 5010 + 2n for clients, 5011 + 2n for nodes, and 8080 + 2n for HTTP.
 # --maxmemory applies to each group, and each group's node needs 160Mi of the pod's 2Gi for itself.
 apiVersion: kustomize.config.k8s.io/v1beta1

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Nodes in this process that run your machines and handlers: `cluster[Orders].add("a", 3)`.
 
-    After the test all of them are compared. See docs/testing-programs.md of pyraft-fast.
+    After the test all of them are compared. See docs/testing.md of pyraft-fast.
     """
     from pyraft_fast.testing._comparison import watch
 

@@ -1,4 +1,4 @@
-"""Follows docs/deploy-app.md with real servers, HAProxy and rclone.
+"""Follows docs/deploy.md with real servers, HAProxy and rclone.
 
 Each host is a folder and some free ports. A small script stands in for systemd and runs the unit's
 command, and every release uses the tests' own Python. The commands that install packages, create
@@ -29,7 +29,7 @@ from tests.support.peers import require_program
 
 pytestmark = pytest.mark.long
 
-PAGE = "deploy-app.md"
+PAGE = "deploy.md"
 FILES = dict(re.findall(r"(?s)Save this as `(\S+)`.*?```\w+\n(.*?)```", (DOCS / PAGE).read_text()))
 UNIT = dict(re.findall(r"(?m)^(\w+)=(.*)", FILES["/etc/systemd/system/seats.service"]))
 HOSTS = (1, 2, 3)

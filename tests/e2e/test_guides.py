@@ -31,7 +31,7 @@ from tests.support.manual import DOCS, blocks
 
 GUIDES = [
     "background.md", "calls.md", "settings.md", "from-pyraft.md", "handlers.md",
-    "machines.md", "ready.md", "sharding.md", "values.md", "web.md",
+    "machines.md", "ready.md", "groups.md", "values.md", "web.md",
     "from-redis.md", "changing.md", "large-jobs.md", "migrations.md", "timers.md",
 ]  # fmt: skip
 SAVE = r"Save\sthis\sas\s`(?P<name>\S+)`(?P<remark>.*?)```\w+\n(?P<text>.*?)```"

@@ -15,7 +15,7 @@ FOLDERS = {*TOP_FOLDERS, *(path.parent.name for path in PACKAGE.glob("*/__init__
 # Other pages also name the reader's own files, such as old/orders.py.
 ABOUT_OUR_CODE = {
     "ARCHITECTURE.md", "CONTRIBUTING.md", "design-measurements.md", "extending.md", "formats.md",
-    "internals.md", "testing.md",
+    "internals.md", "contributing/testing.md",
 }  # fmt: skip
 
 FENCE = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
@@ -54,7 +54,7 @@ def missing_paths(page: Path) -> list[str]:
     missing = []
     for word in re.findall(r"[\w./*-]+", code):
         folder, slash, _ = word.partition("/")
-        is_source = page.name in ABOUT_OUR_CODE and SOURCE.fullmatch(word)
+        is_source = any(map(page.match, ABOUT_OUR_CODE)) and SOURCE.fullmatch(word)
         if (is_source or (slash and folder in FOLDERS)) and not exists(word):
             missing.append(word)
     for module in MODULE.findall(code):

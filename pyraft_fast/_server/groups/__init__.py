@@ -1,4 +1,4 @@
-"""Several Raft groups that serve as one Redis Cluster. docs/sharding.md is the user's guide.
+"""Several Raft groups that serve as one Redis Cluster. docs/groups.md is the user's guide.
 
 The problem
 -----------

@@ -1,4 +1,4 @@
-"""The examples in docs/testing-programs.md print what the page says they do."""
+"""The examples in docs/testing.md print what the page says they do."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ assert Cluster and fuzz  # import them once, not in each nested pytest run
 
 
 (ORDERS, *_) = blocks("machines.md", "python")
-FIRST, FAULTS, BILLING, BILL, SEQUENCES = blocks("testing-programs.md", "python")
-DIFFERS, SHORTEST, REPLAYED = blocks("testing-programs.md", "text")
+FIRST, FAULTS, BILLING, BILL, SEQUENCES = blocks("testing.md", "python")
+DIFFERS, SHORTEST, REPLAYED = blocks("testing.md", "text")
 
 
 @pytest.mark.parametrize(
