@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
+from msgspec import Meta
+from pydantic import PositiveInt
 
-from pyraft_fast import Index, Machine, RaftNode, raft, write
-from pyraft_fast.errors import Duplicate
+from pyraft_fast import Index, Machine, RaftNode, Table, raft, write
+from pyraft_fast.errors import CommandError, Duplicate
+from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import LOOPBACK, connect, free_port
 from tests.support.manual import blocks
 
@@ -36,6 +39,40 @@ def test_a_failed_write_does_not_undo_the_redis_commands_of_its_transaction(tmp_
         node.sync[orders].add("a", "pen", 3)
         assert transaction.execute_command("ORDERS.SHIP", "a").incr("parcels").execute()[1] == 2
         assert node.sync[orders].get("a").state == "shipped"
+
+
+def test_auto_increment_ids_go_on_after_a_failover() -> None:
+    tickets = run_examples("machines.md", "class Tickets", Machine=Machine, write=write)["Tickets"]
+    with Cluster(tickets) as cluster:
+        assert cluster[tickets].open("printer") == 1
+        cluster.change_leader()
+        assert cluster[tickets].open("scanner") == 2
+
+
+def test_a_write_that_breaks_a_constraint_is_undone() -> None:
+    names = {"Annotated": Annotated, "Meta": Meta, "PositiveInt": PositiveInt}
+    page = run_examples("machines.md", "class Bank", Machine=Machine, write=write, **names)
+
+    class Accounts(page["Bank"]):
+        @write
+        def balance(self, name: str) -> int:
+            return self.balances.setdefault(name, 5)
+
+    with Cluster(Accounts) as cluster:
+        assert cluster[Accounts].balance("ann") == 5
+        for cents in (6, -1):
+            with pytest.raises(CommandError):
+                cluster[Accounts].withdraw("ann", cents)
+        cluster[Accounts].withdraw("ann", 2)
+        assert cluster[Accounts].balance("ann") == 3
+
+
+def test_a_counter_expires_a_minute_after_its_first_hit() -> None:
+    page = run_examples("machines.md", "class Visits", Machine=Machine, write=write, Table=Table)
+    with Cluster(page["Visits"]) as cluster:
+        for expected in (1, 2, 1):
+            assert cluster[page["Visits"]].count("ann") == expected
+            cluster.pass_time(40)
 
 
 def test_a_caller_passes_on_a_setting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

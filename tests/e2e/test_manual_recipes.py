@@ -23,7 +23,7 @@ from tests.support.manual import DOCS, blocks
 
 @dataclass
 class Order:
-    state: str
+    customer: str
     created: int | None
 
 
@@ -31,12 +31,12 @@ class Shop(Machine):
     is_set_up: bool = False
     sessions: Table[str, str]
     orders: dict[int, Order]
-    by_state: Index[Order] = Index("orders", "state", "created")
+    by_customer: Index[Order] = Index("orders", "customer", "created")
 
     @write
     def set_up(self) -> None:
         self.is_set_up = True
-        self.orders.update({1: Order("new", None), 2: Order("new", 5)})
+        self.orders.update({1: Order("ann", None), 2: Order("ann", 5)})
 
     @read
     def is_open(self) -> bool:
@@ -44,7 +44,7 @@ class Shop(Machine):
 
     @read
     def dates(self, query: str) -> list[int | None]:
-        return [order.created for order in eval(query, {"by_state": self.by_state})]
+        return [order.created for order in eval(query, {"by_customer": self.by_customer})]
 
     @write
     def expires_after(self, code: str) -> bool:
@@ -112,9 +112,9 @@ def test_a_lifespan_of_your_own_shares_its_loop_with_leader_tasks(tmp_path: Path
 
 
 def test_a_subscript_finds_items_that_the_whole_index_skips(node: RaftNode) -> None:
-    exec(recipe("machines.md", "sync[Shop].set_up"), {"node": node, "Shop": Shop})
-    assert node.sync[Shop].dates(recipe("indexes.md", "by_state.values()")) == [5]
-    assert node.sync[Shop].dates(recipe("indexes.md", '"new", None')) == [None]
+    node.retrying().sync[Shop].set_up()
+    assert node.sync[Shop].dates(recipe("indexes.md", "by_customer.values()")) == [5]
+    assert node.sync[Shop].dates(recipe("indexes.md", '"ann", None')) == [None]
 
 
 def test_an_expiry_is_set_and_removed(node: RaftNode) -> None:
@@ -134,12 +134,11 @@ def test_a_setting_is_changed_only_from_the_version_that_was_read(node: RaftNode
 
 
 def test_a_second_get_receives_the_job(node: RaftNode) -> None:
-    names = {"node": node, "Mail": Mail}
-    exec(recipe("edge-cases.md", "call ="), names)
+    call = node[Mail].take(wait=None)
     with pytest.raises(NoAnswer):
-        names["call"].get(0.05)
+        call.get(0.05)
     node.sync[Mail].put("ann")
-    assert names["call"].get(WAIT_SECONDS).body == "ann"
+    assert call.get(WAIT_SECONDS).body == "ann"
 
 
 def test_data_are_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Path) -> None:

@@ -27,6 +27,15 @@ def converts(field: str, source: str | None = None) -> Callable[[Callable[..., A
 
     It takes the old value, annotated with its old type, and returns the new one. `source` is the
     name that the field had in the previous version, if it was renamed.
+
+    Items keep their key, position and expiry. A converter runs in the rehearsal and again
+    afterwards, so it must have no side effects. It is not called for a single value that no write
+    has ever assigned. That gets the new class's default, unless `migrate` assigns it.
+
+    For a `Timers` field, it takes and returns a `Timer`, and can change its `arguments`.
+
+    pydantic picks the member of an `IntEnum` by its number. If the numbers have changed, pass
+    `Status[old.name]` to the model, and not the old member.
     """
     return partial(Converter, field, source or field)
 

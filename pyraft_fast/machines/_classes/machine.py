@@ -214,7 +214,11 @@ def write(
     any of those versions are then served throughout a rollout. A class can state it for all its
     commands.
 
-    An `internal` command can be called only by the node's own program, and not by clients.
+    An `internal` command can be called only by timers and the node's own program, and not by
+    clients.
+
+    Pass a Redis key's value as an argument. A write that reads the key through a global `node` may
+    run before a SET in the same pipeline or transaction.
     """
     command = partial(
         Command,
@@ -245,6 +249,9 @@ def read(
 
     By default it is linearizable: it sees every write that was acknowledged before it began. The
     options mean the same as for `write`.
+
+    It stores nothing, even if a write calls it through `self.other`. So looking up a missing key of
+    a `defaultdict` does not add it.
     """
     command = partial(Command, is_write=False, waits=waits, since=since, is_internal=internal)
     return command if method is None else command(method)
@@ -257,10 +264,30 @@ class Machine:
     one value, which may have a default. Methods marked `@write` and `@read` are the commands,
     called NAME.METHOD by Redis clients. NAME is the class in lower case, or `name=`.
 
+    A dict field acts like a `dict`, but is not one, so pass `self.orders.copy()` to `json.dumps`.
+    Items share no objects: if a write gives two orders the same address, each has its own copy
+    afterwards. `cached_property` and `functools.cache` on a method start afresh in each command, so
+    keep a result in a field that your writes update.
+
+    Only the declared type of a value is stored, so a subclass of `str` or `float` comes back as its
+    base class, and an `Iterable` as a list. When a dataclass is loaded, its `__post_init__` cannot
+    change the stored fields, and does not run at all if it needs an `InitVar`.
+
+    Redis clients may use pydantic's aliases in their JSON, but replies have the fields' own names.
+    If an argument's text fits several members of a union, it is read as the first of them.
+
     A class may state its `version`, and name the classes of its `earlier` versions. While a cluster
     is upgraded, those go on serving until `converts` and `migrate` have carried their state over.
     `drops` names fields of the previous version whose data are to be deleted, or removed fields of
-    records, as in "tickets[].legacy".
+    records, as in "tickets[].legacy". A record keeps its removed fields when a write copies it, so
+    name every dict that holds such records. A waiting timer's arguments keep them until it has run.
+    A later release can leave out the path once `pyraft-fast versions` no longer lists it. If that
+    release declares the field again, do not roll back to the one that drops it.
+
+    Until the switch, the earlier class runs all commands. So callers cannot use new commands or
+    parameters yet, and get the earlier class's exceptions: define those in a module that both
+    versions import. Do not copy converters, `migrate` or `drops` into the next version, where they
+    would run again. A subclass does not repeat them, provided that `earlier` lists its parent.
 
     `since` is the default for all commands of the class, including inherited ones; see `write`. A
     command whose meaning has changed later states its own.
@@ -354,6 +381,7 @@ class Machine:
         """Another machine of this node. Its changes are part of the running command.
 
         A call to one of its commands is checked like one from outside, and undone if it raises.
+        To keep its changes, such as a count of failed logins, let it return False instead.
         """
         return self._others(machine)  # type: ignore[return-value]
 
@@ -368,8 +396,9 @@ class Machine:
         After `seconds` (None means no limit) the caller gets `otherwise`. Inside MULTI and scripts
         that happens at once.
 
-        Writes that name the same `line` take turns. The oldest on each node runs again first, and
-        the next one only if that succeeded.
+        Calls of one write take turns if they have the same arguments, or name the same `line`.
+        The oldest on each node runs again first, and the next one only if that succeeded. There is
+        no order between different writes.
         """
         nothing = self.__waiting(seconds, otherwise, line)
 
@@ -388,6 +417,13 @@ class Machine:
 
         It takes effect once, but may run several times, for example in a rehearsal. So it should
         change nothing outside the machines.
+
+        It runs before `drops` deletes anything, so keep a dropped field declared if you need to
+        read it here. A copied item has no expiry: carry that over with `seconds_left` and `expire`.
+
+        If it walks a dict of more than 2,000 items or uses its index, the machine's writes get
+        TRYAGAIN until it is done, and the rehearsal stops at that dict. It must then finish within
+        an hour, cannot change other machines, and needs memory for a second copy of the machine.
         """
 
 

@@ -29,6 +29,10 @@ else:
 class Timer:
     """A waiting call. If it has raised, `error` says what, and `due` is its next attempt.
 
+    The `arguments` are plain data: a record is a dict, an enum member is its value, and a Decimal
+    or a time is text. If that would be ambiguous, as for `date | str`, the type's name comes first:
+    `["date", "2027-03-01"]`.
+
     A timer that was set with `at` has an empty `clock`, and runs when the cluster's time of day
     reaches `due`. One that was set with `after`, or that waits for a retry, keeps its delay even
     if somebody sets the hosts' clocks. For that, `clock` records the offset between the time of day
@@ -54,6 +58,10 @@ class Timers(Mapping[Any, Timer], Generic[M]):
     A timer replaces an earlier one with the same key. Keys are compared as text, and a timer that
     is set without a key gets a unique one. The field is a mapping of the waiting timers by key.
     Write `Timers["Shop"]` to have their calls type-checked.
+
+    Timers run in the order of their times, and then of their keys. An argument that you leave out
+    gets the default of the release that runs the timer. Arguments are validated again at that time,
+    when a `FutureDatetime` may be in the past, so pass a record's key rather than the record.
     """
 
     __slots__ = ()

@@ -66,7 +66,17 @@ class Index(Generic[V]):
     fields, a bound is a value of the first field or a tuple for the first few. Equal items are in
     the order of their keys.
 
-    With `unique`, a write that leaves two items with the same fields raises `Duplicate`.
+    To index only some items, let a property return None for the others. If a property raises in a
+    write, that write is undone. If it raises for a stored item, the node logs that and leaves the
+    item out. Items with NaN are never found.
+
+    With `unique`, a write that leaves two items with the same fields raises `Duplicate`. Any number
+    of items may have None. The check runs when the write returns, so the write can swap two values,
+    but cannot catch the error: look for a conflict with `get` first.
+
+    Each query checks whether the command has changed the items that it holds. So if you run a query
+    in each turn of a long loop, loop over `keys()` rather than `values()`. To replace all items,
+    use `clear()` and `update()`, because every later query has to sort a newly assigned dict.
     """
 
     _binding: IndexBinding
@@ -220,6 +230,9 @@ class Index(Generic[V]):
         An item whose fields stay the same is on exactly one page, whatever happens to the others.
         `where` filters the values. One call tries at most 1,000 of them, or `limit` if that is
         more, so a page may be short or empty and still have a `next`.
+
+        The cursor reveals the key and the indexed fields of an item, even of one that `where` has
+        rejected. An invalid cursor raises `CommandError`.
         """
         query = self._query(low, high)
         return Page(*query.page(query.fetch, after, limit, reverse, where))

@@ -27,6 +27,9 @@ class Stored:
     A field's own name in `name` declares that the field is new, and is not a removed one renamed.
     Unlike a default, `missing` does not apply in a record's constructor, so the field can stay
     required there. If a record's field has both, stored values that lack it get `missing`.
+
+    While a renamed field is rolled out, a Redis client's replies may have either name. It can keep
+    sending the old name to a dataclass. A pydantic model needs `AliasChoices` for that.
     """
 
     name: str | None = None

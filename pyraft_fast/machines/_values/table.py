@@ -47,6 +47,15 @@ class Leases(Table[K, V]):
 
     Use it for items that their owners must keep renewing. During an outage nobody can, so the items
     do not expire meanwhile.
+
+    A lease can end later than you asked. A new leader, or a single node that restarts, gives back
+    the time since the last log entry, which in an idle cluster can be the whole lease. The time for
+    which a slow write holds up renewals is given back too, unless that write reads the lease itself
+    or is stuck in C code that holds the interpreter lock.
+
+    Two kinds of downtime still count: the 0.6 seconds that a leader may take to notice that it has
+    lost its majority, and a freeze that ends without an election, as when all VMs are paused
+    together. Choose a lease that outlasts those, and use fencing tokens in case it does not.
     """
 
     __slots__ = ()

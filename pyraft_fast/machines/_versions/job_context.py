@@ -173,7 +173,7 @@ class JobContext:
         # A sole node that restarts with a new version has only callers of that version. It accepts
         # their writes at once, and counts on the switch being logged first. So for a small machine,
         # it does not wait for the disk. The backup still captures the old data, but a crash may
-        # lose its file (docs/edge-cases.md).
+        # lose its file. That is one reason to make a backup before each migration.
         is_urgent = is_small and len(self.cluster.machine_offers()) <= 1
         yield from self._save(path, waits=not is_urgent)
         return f"{path} on node {nid}"

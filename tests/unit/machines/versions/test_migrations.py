@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 import random
 import sys
-from dataclasses import make_dataclass
+from dataclasses import dataclass, make_dataclass
 from pathlib import Path
 from typing import Any, Literal
 
@@ -17,6 +17,7 @@ from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._reading import waiting_read
 from pyraft_fast.machines._state.views import END
+from pyraft_fast.ready import TypedJob, TypedQueue
 from pyraft_fast.testing import Cluster
 from tests.support.manual import blocks
 from tests.unit.machines.bench import Bench, machine
@@ -185,27 +186,63 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
 
 
 def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    names = ("v1", "v2", "with_total", "v3")
-    releases = [code for code in blocks("migrations.md", "python") if "class Seats" in code]
-    for name, code in zip(names, releases, strict=True):
+    first, *_, second, back = [code for code in blocks("changing.md", "python") if "def " in code]
+    releases = {"v1": first, "v2": second, "v3": back}
+    for name, code in releases.items():
         (tmp_path / f"{name}.py").write_text(code)
     monkeypatch.syspath_prepend(tmp_path)
-    v1, v2, with_total, v3 = map(importlib.import_module, names)
     try:
+        v1, v2, v3 = map(importlib.import_module, releases)
+
+        class Seats(v2.Seats, version=3, since=2, earlier=[v2.Seats]):
+            revenue: int = 0
+
+            def migrate(self, version: int) -> None:
+                self.revenue = sum(seat.cents for seat in self.seats.values())
+
         with Cluster(v1.Seats) as cluster:
-            cluster[v1.Seats].sell("a", 9.5, "ann")
+            cluster[v1.Seats].offer("a", 950)
+            assert not cluster.plan(v2.Seats)["refused"]
             cluster.upgrade(v2.Seats)
-            cluster[v2.Seats].sell("b", 950, "bob")
-            assert (
-                Bench(with_total.Seats, before=cluster.node).migrate()(lambda m: m.revenue) == 1900
-            )
+            cluster[v2.Seats].offer("b", 250)
+            assert cluster[v2.Seats].price("a") == 950
+            assert Bench(Seats, before=cluster.node).migrate()(lambda m: m.revenue) == 1200
             cluster.upgrade(v3.Seats)
-            cluster[v3.Seats].cancel("a")
             seats = Bench(v3.Seats, before=cluster.node)(lambda m: [*m.seats.values()])
-            assert seats == [v1.Seat(9.5), v1.Seat(9.5, "bob")]
+            assert seats == [v1.Seat(9.5), v1.Seat(2.5)]
     finally:
-        for name in names:
-            del sys.modules[name]
+        for name in releases:
+            sys.modules.pop(name, None)
+
+
+@dataclass
+class OldLetter:
+    to: str
+
+
+@dataclass
+class Letter:
+    to: list[str]
+
+
+def test_the_bodies_of_a_typed_queue_are_converted() -> None:
+    class OldMail(TypedQueue[OldLetter], name="mail"): ...
+
+    class Mail(TypedQueue[Letter], version=2, earlier=[OldMail]):
+        @converts("jobs")
+        @staticmethod
+        def convert_job(old: TypedJob[OldLetter]) -> TypedJob[Letter]:
+            return TypedJob(old.id, Letter(to=[old.body.to]), old.attempts, old.attempt)
+
+        @converts("failed")
+        @staticmethod
+        def convert_failed(old: TypedJob[OldLetter]) -> TypedJob[Letter]:
+            return TypedJob(old.id, Letter(to=[old.body.to]), old.attempts, old.attempt)
+
+    with Cluster(OldMail) as cluster:
+        cluster[OldMail].put(OldLetter("ann"))
+        cluster.upgrade(Mail)
+        assert cluster[Mail].take().body == Letter(["ann"])
 
 
 def test_a_migration_that_adds_a_required_field_is_also_told_of_converters() -> None:
