@@ -116,7 +116,8 @@ def make_default_node(
     command line belongs to something else, such as a web server, `variable` names an environment
     variable with the flags: NODE="-i 1 -a 127.0.0.1:5010". The server's workers then share the
     node, and a missing variable is an error only when the node starts. `handlers` are functions
-    with `@write_handler` or `@read_handler`.
+    with `@write_handler` or `@read_handler`. To choose their commands' names, pass a dict, as in
+    `handlers={"cart-add": order}`.
     """
     if parser is None:
         parser = NodeParser(

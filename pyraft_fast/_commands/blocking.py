@@ -38,7 +38,8 @@ class Unblocked(RaftException):
 class Wait:
     """A handler's request to run again when one of `keys` is touched.
 
-    - `seconds` is the timeout (None: forever), and `otherwise` the answer when it expires.
+    - `seconds` is the timeout (None: forever), and `otherwise` the answer when it expires. The time
+      counts from the call. Inside MULTI, the caller gets `otherwise` at once.
     - `takes` means that the command consumes elements, so each new element wakes one caller.
       Without it, every caller is woken.
     - `room(key, value)` returns how many callers a touched key can satisfy, if that differs from

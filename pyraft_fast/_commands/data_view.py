@@ -22,7 +22,19 @@ class DataView:
     """The part of a node through which handlers access the data."""
 
     data: Keyspace
-    """The state machine: key to str, RedisList, Hash, RedisSet, SortedSet or your values."""
+    """The keys and their values, as a dict that only write handlers may change.
+
+    Use `str` for keys and for the fields of a hash. A list of more than 10,000 elements has the
+    methods of a list, but `isinstance` and `json` need `list(value)`. Likewise, an encoder that is
+    written in C, such as msgspec, needs `dict(node.data)`.
+
+    Values that you assign before the node starts become the first data of a new cluster. A cluster
+    that already has data ignores them.
+
+    If a handler keeps a stored list in a variable, each LPOP or LPUSH through `node.call` moves all
+    its elements, so take many at once. Fetch the value again after a command that may have removed
+    or replaced it, such as the last LPOP or the first HEXPIRE.
+    """
 
     def __init__(self) -> None:
         self.store = Store()

@@ -29,6 +29,8 @@ def version(
 ) -> Callable[[HandlerT], HandlerT]:
     """Declare a write handler's version. `earlier` maps older versions to their functions.
 
+    Nodes then compare this number instead of the code, and code without a number is version 1. The
+    cluster runs the highest version that all nodes have, which `pyraft-fast versions` shows.
     Raises TypeError for an invalid version.
     """
     functions = dict(earlier or {})

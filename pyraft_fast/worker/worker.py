@@ -34,6 +34,13 @@ class Worker:
 
     `addr` is the "ip:port" to listen on. By default it is derived from the node's address when the
     worker is registered. `worker_offset` identifies the worker's commands in the log.
+
+        worker = Worker()
+        worker.handler["count"] = [lambda node, words: len(node.data), "r", 0, 0]
+        node.regist_worker(2, worker)  # before node.start(); a node on 5010 serves it on 5012
+
+    If the node has a password, the first command on that port must be AUTH. Only users with full
+    permissions are accepted.
     """
 
     def __init__(self, addr: str | None = None) -> None:
@@ -54,7 +61,19 @@ class Worker:
 
     @property
     def handler(self) -> HandlerDict:
-        """The table: name -> [function, flags, min, max], or a callback."""
+        """The table: name -> [function, flags, min, max], or a callback or a list of callbacks.
+
+        You can add entries while the node runs, and replace any built-in command except those about
+        connections, such as AUTH and MULTI.
+
+        The first line of a function's docstring tells permissions which arguments are keys: those
+        named `key`, `newkey`, `source` or `destination`, as in "HITS key: counts visits." If an
+        argument says how many keys follow, write "HITS numkeys key ...".
+
+        A function that takes `(node, words)` has three special results. `{"quit": True}` closes the
+        connection, `{"quit_after_send": value}` does so after a reply, and `{"bypass": text}` sends
+        that text as it is.
+        """
         return self._handler
 
     @handler.setter

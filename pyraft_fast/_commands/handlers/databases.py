@@ -20,7 +20,8 @@ from pyraft_fast._store.words import Handler, Words
 def callers_database(handler: HandlerT) -> HandlerT:
     """Run the handler in the database that its client has selected.
 
-    That holds for the data, deadlines and inner commands of the `node` that it receives.
+    That holds for the data, deadlines and inner commands of the `node` that it receives. Without
+    this decorator, they use database 0. Adding it counts as a change of the handler's code.
     """
     mark(handler, in_callers_database=True)
     return handler

@@ -51,13 +51,22 @@ def write_handler(function: HandlerT) -> HandlerT:
 
     Its first parameter is the node. The others are the command's arguments, each a `Key`, `str`,
     `bytes`, `bool`, `int`, `float` or `Decimal`. They may have defaults, and end with `*args`.
+    For a `bool`, clients send 1, 0, `true` or `false`.
+
+    It should return plain data. A `Decimal`, date or `UUID` reaches clients as text, and other web
+    workers get it that way too. `True` and `False` are sent as OK and 0, even inside a list or
+    dict, unless you wrap the answer in `with_booleans`.
     """
     mark(function, kind=WRITE, is_typed=True)
     return function
 
 
 def read_handler(function: HandlerT) -> HandlerT:
-    """Like `write_handler`, for a function that only reads. It runs on the node that is asked."""
+    """Like `write_handler`, for a function that only reads. It runs on the node that is asked.
+
+    In `node.data`, it can still find a key that has just expired. To hide such a key, call
+    `node.check_ttl(key)` first, or read it with `node.call`.
+    """
     mark(function, kind=READ, is_typed=True)
     return function
 

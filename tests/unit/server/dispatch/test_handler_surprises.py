@@ -16,6 +16,7 @@ import pytest
 from pyraft_fast import RaftException, RaftNode, raft
 from pyraft_fast._server.time_limits import watchdog
 from tests import ROOT
+from tests.support.manual import blocks
 from tests.unit.ready.started import started
 
 
@@ -164,12 +165,36 @@ def test_the_handlers_of_the_manual_work_without_warnings(node: RaftNode, caplog
     page, program = (ROOT / "docs/handlers.md").read_text(), {"raft": raft}
     for block in re.findall(r"(?s)```python\n(@raft.*?)```", page):
         exec(block, program)
-    for name in ("transfer", "attempt", "order", "cas"):
+    for name in ("transfer", "attempt", "order"):
         node.worker.handler[name] = program[name]
     node.request("mset", "ann", "50", "bob", "0")
     assert [bool(node.request("transfer", "ann", to, "30")) for to in ("bbo", "bob")] == [0, 1]
     assert [node.request("attempt", "cem") for _ in range(2)] == [1, 2] and "cem" in node.ttl
     assert node.call("order", "cart", "pen", 3) == 1 and node.call("zscore", "cart", "pen") == 3
+    assert warnings(caplog) == []
+
+
+def test_the_waiting_handler_of_the_manual_answers_when_its_job_is_done(node: RaftNode) -> None:
+    program: dict[str, Any] = {"raft": raft}
+    (block,) = [block for block in blocks("handlers.md", "python") if "def wait_for" in block]
+    exec(block, program)
+    node.worker.handler["wait_for"] = program["wait_for"]
+    waiting = node.request_async("wait_for", "7")
+    node.call("sadd", "done", "7")
+    assert waiting.get(10) == "done"
+
+
+def test_a_handler_in_its_callers_database_sees_a_counter_as_text(
+    node: RaftNode, caplog: Any
+) -> None:
+    @raft.callers_database
+    @raft.write_handler
+    def cas(node: RaftNode, key: raft.Key, expected: str, value: str) -> Any:
+        if node.data.get(key) == expected:
+            node.data.set(key, value, keep_expiry=True)
+        return node.data.get(key)
+
+    node.worker.handler["cas"] = cas
     assert [node.request("incr", "n") for _ in range(2)] == [1, 2]
     assert node.request("cas", "n", "2", "many") == "many"
     assert warnings(caplog) == []
