@@ -149,9 +149,19 @@ class BusyGroup(CommandError):
 
 
 class HandlerError(RaftException):
-    """The named handler raised an exception. The changes it made before that are kept.
+    """A command raised an exception. A machine's write is undone, but a handler's changes stay.
 
     The caller's error is also an instance of that exception's class; see `with_class_of_cause`.
+
+    Some classes cannot be rebuilt in the caller. pydantic's ValidationError arrives as a
+    ValueError, and StopIteration and SystemExit as a plain HandlerError.
+
+    A client or another web worker gets only attributes of up to 2 KiB that hold plain data, dates,
+    decimals, UUIDs, enums or records, and none if together they exceed about 16 KiB. They can also
+    be missing after a retry, so read them with a default. If a client's user has full permissions,
+    `__cause__` has the traceback from the node.
+
+    The node logs the first exception of each command, unless your program defines its class.
     """
 
 
@@ -385,13 +395,22 @@ SURELY_NOT: Final = (ClusterDown, Loading, TryAgain)  # these guarantee that the
 
 
 class Uncertain(Unavailable):
-    """The command may have run, or may still run. Check with a read before you retry."""
+    """The command may have run, or may still run.
+
+    After a call without retries, the write may still happen even if a read misses it, so repeat it
+    only if it is harmless to run twice. Once a client or `node.retrying` has timed out, the write
+    can no longer happen, and a read tells whether it did.
+    """
 
     code = "UNCERTAIN"
 
 
 class NoAnswer(Uncertain, TimeoutError):
-    """The caller's timeout expired. The answer may still arrive."""
+    """The caller's timeout expired. The answer may still arrive.
+
+    `call.get(5)` raises this without ending the call, which may just have taken a job. Call `get`
+    again to receive that job, or give up with `call.cancel()`.
+    """
 
 
 class TooLate(Unavailable):

@@ -21,7 +21,15 @@ LEVELS: Final = (LINEARIZABLE, LEASE, MAX_AGE, LOCAL)  # the strongest first
 
 
 class ReadLevel(NamedTuple):
-    """A level by `name`; `age_ms` is 0 except for max-age."""
+    """A level by `name`; `age_ms` is 0 except for max-age.
+
+    At the levels `lease`, `max-age` and `local`, a short read can run in the caller's thread, if
+    the node is in the same process.
+
+    A lease read is no faster on an observer, or on a follower that is far from the leader. On a
+    follower, its `TTL` and `self.now` are typically up to 60 ms behind, and it may show a key that
+    has just expired. Use the default level if an answer depends on the time.
+    """
 
     name: str
     age_ms: int = 0

@@ -71,12 +71,27 @@ class Client(BaseClient):
       such as rediss://host:port?ssl_ca_certs=FILE work too.
     - `timeout`: seconds per command. A write can take effect only in the first three quarters,
       which leaves time to find out whether it did.
-    - `silence`: seconds without a reply before the client tries another member.
+    - `silence`: seconds without a reply before the client tries another member. Keep it at 4 or
+      more. If a read hangs a node, the others need that long to hear of it, and would hang too.
+    - `user`, `password`, `database`: the login and the database, which a URL can also give.
     - `reads`: a read level as for `--reads`. The default is the node's.
     - `errors`: a list of the program's exception classes, such as `[SoldOut]`. A node reports an
       error by its code or its class name. If several classes match, the listed one is raised.
+      List those that are defined outside the machine's module. If the program has not imported a
+      class, its nearest base class is raised.
     - `tls`: a file of CA certificates or an SSL context, for nodes that use TLS.
     - `group`: in a cluster of several groups, the one that gets commands without keys.
+
+    The client also works in forked processes. A blocking command such as BLPOP waits as long as it
+    asks to, and starts over on another node if its own dies. A job that it takes just as the caller
+    goes away is lost; `ready.Queue` delivers such a job again.
+
+    The client begins with its first address. To upload large values over a long distance, list the
+    leader first.
+
+    It skips nodes of other clusters, such as one that has lost its files and started afresh. It
+    follows a restored cluster once the old one has stopped and most of its addresses lead to the
+    new one. Writes that were unanswered then raise Uncertain.
     """
 
     def _set_up(self) -> None:
@@ -137,7 +152,11 @@ class Client(BaseClient):
         return [group["group"] for group in self._run(GROUPS, READ, None)]
 
     def stay(self) -> None:
-        """Stop failing over: send all further commands, and retries, to the current member."""
+        """Stop failing over: send all further commands, and retries, to the current member.
+
+        Use it for commands that must reach the same node, such as CONFIG SET and then CONFIG GET.
+        To get failover back, create a new client.
+        """
         # With `stays_home`, keys are ignored in routing: every command goes to the group for
         # commands without keys, even if its key belongs to another group.
         self._cluster.map.stays_home = True

@@ -31,6 +31,9 @@ Drop `is_upgraded`, `check_upgraded` and the comparisons with `store.level`, and
 the higher level. A cluster's *level* says which release of pyraft-fast all of its nodes behave
 like. These checks keep the earlier behaviour during a rolling upgrade and in replays of old logs.
 
+Import `Machine`, `read` and `write` from `pyraft_fast`. A restore raises the tokens and ids only of
+the originals and their subclasses, so you must do that yourself for a copy.
+
 If you change one here
 ----------------------
 The names of fields are stored, and logs hold fingerprints of the commands' code, down to the names

@@ -48,7 +48,11 @@ class Changed(RaftException):
 
 
 class Config(Machine):
-    """Named values with version numbers."""
+    """Named values with version numbers.
+
+    Each name has its own version. For `expected`, pass the one from `get`, not that of `newer`. A
+    watcher whose version is ahead of the node's, as after `recover`, gets all values again.
+    """
 
     # The catalog of machines records this name for the tool that restores a backup. That tool
     # raises `version`, so that the versions issued after the backup are not issued again.

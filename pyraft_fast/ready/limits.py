@@ -62,7 +62,14 @@ UNKNOWN_WINDOW: Final = Window(0.0, 0, is_first=True)
 
 
 class Limits(Machine):
-    """Rate limits and quotas by name. Each length of window counts by itself."""
+    """Rate limits and quotas by name. Each length of window counts by itself.
+
+    A name can have up to 16 windows. Two of them share a count if they have the same limit and end
+    at the same time. To keep them apart, use names such as "ann:hour" and "ann:day".
+
+    A negative `amount` in `use` gives units back, so reject one that comes from a user. If you
+    repeat `use` or `give_back` yourself, it counts twice.
+    """
 
     # The counters are in two tables, because release 0.6 knows only `used`, with one for each name.
     # The other two fields stay empty until the cluster `is_upgraded` to release 0.7, since a leader

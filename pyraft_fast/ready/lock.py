@@ -69,6 +69,11 @@ class Lock:
     (None waits forever). Raises LockLost at the end of the block if the lease could not be renewed
     in time. Long-running work can check `is_held`. A process that is forked inside the block does
     not hold the lock.
+
+    `token` is the fencing token. A task that is cancelled frees its lock. Callers on the same node
+    get the lock in the order in which they asked, but between nodes a later one can get it first.
+
+    The lease does not run out while the cluster is unavailable. It does if all hosts are paused.
     """
 
     def __init__(

@@ -29,7 +29,19 @@ class Holder:
 
 
 class Locks(Machine):
-    """Named locks. Each owner must use a unique owner name."""
+    """Named locks. Each owner must use a unique owner name.
+
+    For an election, each candidate uses its address as the owner name:
+
+        await node[Locks].take("billing", address, lease=10, wait=None)  # now it leads
+        await node[Locks].renew("billing", address, lease=10)  # every 3 s; stop leading if False
+        await node[Locks].release("billing", address)  # to resign, once its work has stopped
+
+    Anyone can ask who leads, and wait for the next leader:
+
+        leader = await node[Locks].holder("billing", wait=None)
+        leader = await node[Locks].holder("billing", after=leader.token, wait=None)
+    """
 
     # `__raft_kind__` is stored with the data, so that `pyraft-fast restore` recognizes any
     # subclass. The restore raises `last_token`, or tokens issued after the backup would be issued

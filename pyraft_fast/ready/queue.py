@@ -61,7 +61,14 @@ class Job:
 
 
 class Queue(Machine):
-    """A first-in, first-out queue. A job is delivered again if its lease expires."""
+    """A first-in, first-out queue. A job is delivered again if its lease expires.
+
+    It is then delivered before newer jobs. Leases do not run out while the cluster is unavailable.
+    One call handles up to 10,000 jobs.
+
+    Retries by a client or by `node.retrying` are safe. If you repeat a call yourself, `put` adds a
+    second job, and `take` takes another while the first stays taken until its lease ends.
+    """
 
     # `__raft_kind__` is stored with the data, so that `pyraft-fast restore` recognizes any
     # subclass. Job ids that were issued after the backup must not be issued again. So the restore
@@ -309,7 +316,20 @@ class TypedJob(Generic[T]):
 # Nodes compare checksums of a command's code and declared types. If Queue itself became generic,
 # its checksums would differ from those on nodes with an earlier release of pyraft-fast.
 class TypedQueue(Queue, Generic[T]):
-    """A Queue whose bodies have a type of your choice: `class Mail(TypedQueue[Letter])`."""
+    """A Queue whose bodies have a type of your choice: `class Mail(TypedQueue[Letter])`.
+
+    To migrate the bodies, give the new version two converters, one for `jobs` and one for `failed`:
+
+        @converts("jobs")
+        @staticmethod
+        def convert_job(old: TypedJob[v1.Letter]) -> TypedJob[Letter]:
+            return TypedJob(old.id, Letter(to=[old.body.to]), old.attempts, old.attempt)
+
+    If `take` keeps failing with "cannot store", a job's body no longer passes a check of its class.
+    Deploy a class that accepts it again, or remove the job with `done(id, attempt)`. To find both
+    numbers, run `pyraft-fast state mail jobs`. Pass 0 as the attempt if nobody has taken the job
+    since `put` or `retry`.
+    """
 
     jobs: dict[int, TypedJob[T]]  # type: ignore[assignment]
     failed: dict[int, TypedJob[T]]  # type: ignore[assignment]

@@ -71,7 +71,16 @@ class Run:
 
 
 class Schedule(Machine):
-    """Named jobs. Sleeping jobs are grouped by wake-up time, in slots of 0.1 seconds."""
+    """Named jobs. Sleeping jobs are grouped by wake-up time, in slots of 0.1 seconds.
+
+    Runs start up to 0.3 seconds late. If a run must never happen twice, call `done` first, and
+    start the work only if that returns true. A crash then loses the run.
+
+    A recurring job keeps its local time if `first` has a `ZoneInfo` and the period is a whole
+    number of days. A job at 02:30 in Berlin runs at 03:30 on the night that skips that hour, and
+    only once on the night that repeats it. If you compute `first` from the current time, pass
+    `move=False`, or every restart would postpone the job.
+    """
 
     runs: dict[str, Run]
     awake: dict[str, bool]  # jobs that can be claimed

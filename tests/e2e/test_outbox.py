@@ -28,32 +28,32 @@ async def charge(cents, idempotency_key):
         await asyncio.Event().wait()  # charged, but the node is killed before it learns that
     if is_new and idempotency_key == "order-flaky":
         raise ConnectionError
-    if cents > 1000:
+    if idempotency_key == "order-dear":
         raise Declined
 """
 
 
 def test_every_payment_is_delivered_and_repeats_have_the_same_key(tmp_path: Path) -> None:
-    (recipe,) = (block for block in BLOCKS if block.startswith("# outbox.py"))
-    (tmp_path / "outbox.py").write_text(recipe)
+    program, task = (block for block in BLOCKS if "async def ship" in block)
+    (tmp_path / "outbox.py").write_text(program.replace("if __name__", f"{task}\nif __name__"))
     (tmp_path / "provider.py").write_text(PROVIDER)
     requests = tmp_path / "requests"
     requests.touch()
-    orders = {"first": 1, "dear": 5000, "crash": 2, "flaky": 3, "last": 4}
+    orders = ["first", "dear", "crash", "flaky", "last"]
     cluster = Cluster(tmp_path, 3, [str(tmp_path / "outbox.py")])
     try:
         with Client([node.addr for node in cluster.start().nodes]) as client:
-            for order, cents in orders.items():
-                client.command("SHOP.BUY", order, cents)
+            for order in orders:
+                client.command("ORDERS.ADD", order, "pen")
             eventually(lambda: "order-crash" in requests.read_text())
             cluster.leader().kill()
-            client.command("SHOP.BUY", "first", 1)  # a caller that retries
-            client.command("SHOP.BUY", "late", 5)
-            eventually(lambda: client.command("SHOP.STATUS", "late") == "paid")
-            results = [client.command("SHOP.STATUS", order) for order in orders]
+            client.command("ORDERS.ADD", "first", "pen")  # a caller that retries
+            client.command("ORDERS.ADD", "late", "pen")
+            eventually(lambda: "order-late" in requests.read_text())
+            results = [client.command("ORDERS.PARCEL", order) for order in orders]
     finally:
         cluster.cleanup()
-    assert results == ["paid", "declined", "paid", "paid", "paid"]
+    assert results == ["parcel-first", "declined", "parcel-crash", "parcel-flaky", "parcel-last"]
     keys = requests.read_text().split()
     assert [key for key, _ in groupby(keys)] == [f"order-{order}" for order in (*orders, "late")]
     assert keys.count("order-crash") >= 2 and keys.count("order-flaky") >= 2

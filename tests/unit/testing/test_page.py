@@ -1,9 +1,14 @@
-"""The examples in docs/testing.md print what the page says they do."""
+"""The examples in docs/testing.md and the WebSocket route of docs/web.md do what they say."""
 
 from __future__ import annotations
 
-import pytest
+from typing import Any
 
+import pytest
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+
+from pyraft_fast import Machine, raft, write
 from pyraft_fast.testing import Cluster, fuzz
 from tests.support.manual import blocks
 from tests.support.samples import sample
@@ -13,8 +18,8 @@ assert Cluster and fuzz  # import them once, not in each nested pytest run
 
 
 (ORDERS, *_) = blocks("machines.md", "python")
-FIRST, FAULTS, BILLING, BILL, SEQUENCES = blocks("testing.md", "python")
-DIFFERS, SHORTEST, REPLAYED = blocks("testing.md", "text")
+FIRST, FAULTS, CALLBACK, BILLING, BILL, SEQUENCES = blocks("testing.md", "python")
+DIFFERS, SHORTEST = blocks("testing.md", "text")
 
 
 @pytest.mark.parametrize(
@@ -32,3 +37,33 @@ def test_an_example_does_what_the_page_says(
     result.assert_outcomes(failed=bool(printed), passed=not printed)
     for line in filter(None, printed.splitlines()):
         assert line in result.stdout.str()
+
+
+def test_the_example_of_a_callback_passes() -> None:
+    names: dict[str, Any] = {}
+    exec(CALLBACK, names)
+    with Cluster() as cluster:
+        names["test_on_leader_runs_on_the_new_leader"](cluster)
+
+
+class Likes(Machine):
+    counts: dict[str, int]
+
+    @write
+    def add(self, item: str) -> None:
+        self.counts[item] = self.counts.get(item, 0) + 1
+
+
+def test_a_websocket_gets_all_counts_and_then_each_change() -> None:
+    names = {"raft": raft, "FastAPI": FastAPI, "Likes": Likes}
+    for code in blocks("web.md", "python"):
+        if "app = FastAPI" in code or "@app.websocket" in code:
+            exec(code, names)
+    with Cluster() as cluster:
+        cluster.replace(names["node"])
+        with TestClient(names["app"]) as web:
+            web.post("/likes/pen")
+            with web.websocket_connect("/likes") as browser:
+                assert browser.receive_json() == {"pen": 1}
+                web.post("/likes/ink")
+                assert browser.receive_json() == {"ink": 1}
