@@ -1,5 +1,12 @@
-# Three nodes on one machine, to develop against: docker compose up --build
+# Three nodes on one host, to develop against: docker compose up --build
 # Clients of this host use 127.0.0.1:5010, 5020 and 5030.
+#
+# On separate hosts, give each node its host's address, and publish both of its ports:
+#   docker run -d -p 5010:5010 -p 5011:5011 -v pyraft-data:/data pyraft-fast \
+#     -i 1 -a 10.0.0.1:5010 --bind 0.0.0.0 -e 2/10.0.0.2:5010,3/10.0.0.3:5010
+#
+# In place of flags, the image takes a command such as `status`, or the path of a mounted
+# configuration file. Leave `dir` out of that file, because only /data outlives the container.
 x-node: &node
   build: ../..  # no `image`: services that build the same tag at once can collide
   restart: unless-stopped

@@ -1,4 +1,4 @@
-# docs/deployment.md says how to use this chart.
+# README.md says how to use this chart.
 
 # For use as a subchart. The parent's dependency needs `condition: pyraft-fast.enabled`.
 enabled: true
@@ -47,8 +47,18 @@ existingSecret: ""
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt turns on TLS, for clients and between nodes.
+  # The certificate must cover *.RELEASE-nodes.NAMESPACE.svc and the name that your clients use, so
+  # a release with a new name needs a new one. Nodes and backups also connect with it, so with
+  # cert-manager, write `usages: [server auth, client auth]`.
+  #
+  # Switching TLS in a running cluster takes two upgrades, each followed by restart.sh:
+  # - On: first set both this value and `extraArgs: [--accept-unproven]`. Remove that flag once
+  #   raft_links_unproven in INFO raft is empty on all nodes.
+  # - Off: first add only that flag. Then remove both the flag and this value.
+  # Each pod's client port switches when the pod restarts, so some connections fail meanwhile.
+  # Choose a quiet hour, and switch your clients after the first pod has restarted.
   existingSecret: ""
-  authClients: true # clients must show a certificate too
+  authClients: true # clients must show a certificate from the same CA
 
 operator: # the login of backups and of Prometheus
   user: default
@@ -61,9 +71,9 @@ serviceMonitor: # needs the Prometheus Operator
 backup:
   existingClaim: "" # a PersistentVolumeClaim turns on backups
   schedule: "0 3 * * *"
-  keep: 14 # files
+  keep: 14 # files; after a restore, delete those of the previous cluster yourself
 
-restore: # `helm install` starts the new cluster from this backup
+restore: # `helm install` starts the new cluster from this backup; the values may stay set
   existingClaim: ""
   file: "" # its path in that volume
 

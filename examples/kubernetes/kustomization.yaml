@@ -1,4 +1,4 @@
-# Three nodes of one cluster: docs/deployment.md says how to use this folder.
+# Three nodes of one cluster: README.md says how to use this folder.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

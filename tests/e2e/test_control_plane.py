@@ -150,6 +150,7 @@ def test_the_manuals_rescue_pod_is_admitted_where_the_nodes_are(api: ApiServer) 
     api.deploy("guarded", "--namespace=strict")
     eventually(lambda: api.get(f"{namespace}/pods/guarded-0"), poll_seconds=0.2)
 
-    blocks = re.findall(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/deployment.md").read_text())
+    page = (ROOT / "examples/kubernetes/README.md").read_text()
+    blocks = re.findall(r"(?s)```yaml\n(.*?)```", page)
     (manifest,) = [block for block in blocks if "kind: Pod\n" in block]
     api.change("POST", f"{namespace}/pods", **yaml.safe_load(manifest))

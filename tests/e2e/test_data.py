@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import runpy
 import shutil
 import signal
 import subprocess
@@ -17,6 +18,7 @@ from typing import Any
 import pytest
 import redis
 
+from pyraft_fast import RaftNode
 from pyraft_fast._tools.data.rounds import Copier
 from pyraft_fast._tools.data.source import ImportSource, read_url
 from pyraft_fast._tools.data.target import ImportTarget
@@ -33,10 +35,19 @@ from tests.e2e.cluster import (
 from tests.e2e.redis_source import everything, fill, port_of, redis_server, url
 from tests.e2e.redis_source import source as source
 from tests.support.certificates import Authority
+from tests.support.manual import blocks
 
 PAGES = "".join((ROOT / "docs" / name).read_text() for name in ("from-redis.md", "backup.md"))
 # test_archive.py covers the sections on archives.
 BLOCKS = re.findall(r"```sh\n(.*?)```", PAGES.partition("## Undo a mistake")[0], re.DOTALL)
+# A drill by hand, which goes between the page's backup and its restore.
+DRILL = """
+pyraft-fast restore today.backup -i drill --dir drill
+pyraft-fast -i drill -a 127.0.0.1:5910 --dir drill --drill --http :8910 &
+curl --retry 30 --retry-all-errors -fs http://localhost:8910/readyz
+redis-cli -p 5910 info keyspace
+kill $! && wait $!
+"""
 PRODUCT = [sys.executable, "-m", "pyraft_fast"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
 
@@ -80,7 +91,7 @@ def test_the_commands_on_the_pages_work_as_typed(
     eventually(node.answers)
     running: list[subprocess.Popen[bytes]] = []
     try:
-        for block in BLOCKS:
+        for block in [*BLOCKS[:-2], DRILL, *BLOCKS[-2:]]:
             block = re.sub("|".join(places), lambda found: places[found[0]], block)
             serving = [line for line in words_of(block) if line.startswith("pyraft-fast -i")]
             serving = [line for line in serving if not line.endswith("&")]  # the drill stops those
@@ -108,6 +119,23 @@ def test_the_commands_on_the_pages_work_as_typed(
         assert len(serving) == 3, "the last block starts three nodes"
     finally:
         end_all(running)
+
+
+def test_the_tutorials_bookings_are_exported_to_sql(tmp_path: Path) -> None:
+    shutil.copy(ROOT / "examples/tutorial/seats.py", tmp_path)
+    (export,) = blocks("backup.md", "python")
+    (tmp_path / "export.py").write_text(export)
+    (session,) = [text for text in blocks("backup.md", "console") if "export.py" in text]
+    seats = runpy.run_path(str(tmp_path / "seats.py"))["Seats"]
+    address = f"{LOOPBACK}:{free_port()}"
+    with RaftNode("1", address, folder=tmp_path / "n1", machines=[seats]) as node:
+        node.sync[seats].book("a1", "ann")
+        run("backup", address, "today.backup", cwd=tmp_path)
+
+    for _ in range(2):  # the second export replaces the first
+        words = [sys.executable, "export.py"]
+        printed = subprocess.check_output(words, cwd=tmp_path, env=ENVIRONMENT, text=True)
+        assert session == f"$ python3 export.py\n{printed}"
 
 
 def end_all(running: list[subprocess.Popen[bytes]]) -> None:

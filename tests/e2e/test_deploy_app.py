@@ -23,7 +23,15 @@ from pathlib import Path
 import pytest
 import redis
 
-from tests.e2e.cluster import LOOPBACK, ROOT, WAIT_SECONDS, connect, eventually, free_port
+from tests.e2e.cluster import (
+    LOOPBACK,
+    ROOT,
+    WAIT_SECONDS,
+    connect,
+    eventually,
+    free_port,
+    with_ports,
+)
 from tests.support.manual import DOCS, blocks
 from tests.support.peers import require_program
 
@@ -124,6 +132,14 @@ class BalancedHosts:
             ignoring=(OSError,),
         )
 
+    def start_restored(self) -> None:
+        """Put the restored directory in place on the first host, and start all three."""
+        move, _chown = block("chown").splitlines()
+        self.run(move)
+        for host in HOSTS:
+            self.run("systemctl start seats", host)
+        self.wait_until_up()
+
     def count_logins(self, password: str) -> int:
         """The number of nodes that accept a password."""
         count = 0
@@ -215,10 +231,30 @@ def test_a_piped_backup_outlasts_a_failed_one_and_is_restored(site: BalancedHost
         site.run("bash /opt/seats/backup.sh")
     assert b"ann" in gzip.decompress(backup.read_bytes())
 
-    restore, _chown = block("rclone cat").splitlines()
-    site.run(restore.replace("2027-03-01.backup.gz", backup.name))
-    for host in HOSTS:
-        site.run("systemctl start seats", host)
-    site.wait_until_up()
+    site.run(block("rclone cat").replace("2027-03-01.backup.gz", backup.name))
+    site.start_restored()
     assert site.run("curl 10.0.0.3:8000/seats/a1") == '{"owner":"ann"}'
     assert site.run("curl 10.0.0.3:8000/seats/late") == '{"owner":null}'
+
+
+def test_a_wrong_booking_is_undone(site: BalancedHosts) -> None:
+    assert site.request("PUT", "/seats/wrong?name=bob") == 200
+    find, restore = block("seats.book").splitlines()
+    index = eventually(lambda: re.search(r"(?m)^ *(\d+) .* wrong bob", site.run(find)))[1]
+    site.run(restore.replace("208", index))
+
+    # A drill shows the restored data, and leaves the directory fit for the new cluster.
+    port = free_port()
+    drill = block("uvicorn", page="backup.md").replace("--dir new", "--dir /var/lib/seats.new")
+    drill = with_ports(drill, {"5910": free_port(), "8910": port})
+    site.run(f"""cd /opt/seats/current
+        {drill.strip()} &
+        trap 'kill $! && wait' EXIT
+        curl -fs --retry 60 --retry-delay 1 --retry-connrefused \\
+          {LOOPBACK}:{port}/seats/a1 | grep ann""")
+
+    for host in HOSTS:
+        site.run(block("systemctl stop"), host)
+    site.start_restored()
+    assert site.run("curl 10.0.0.3:8000/seats/a1") == '{"owner":"ann"}'
+    assert site.run("curl 10.0.0.3:8000/seats/wrong") == '{"owner":null}'

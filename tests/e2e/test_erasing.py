@@ -39,8 +39,8 @@ class People(Machine):
 def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, 3, ["-m", __name__])
     ports = dict(zip(("5010", "5020", "5030"), (node.port for node in cluster.nodes), strict=True))
-    purge, replace_backups = blocks("erasing.md", "sh")
-    (session,) = blocks("erasing.md", "console")
+    *_, purge, replace_backups = blocks("backup.md", "sh")
+    *_, session = blocks("backup.md", "console")
     check, shown = session.removeprefix("$ ").split("\n", 1)
     path = os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"]
 

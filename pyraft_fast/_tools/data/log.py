@@ -43,6 +43,13 @@ EPILOG: Final = """\
   pyraft-fast log n1 --grep flushall
   pyraft-fast restore n1 --before-index 208 --dir new
 
+The list includes writes that failed or changed nothing. Lines with [system] come from the cluster
+itself. A write that a client has retried may be listed twice. It ran only the first time, so
+restore to before the first of the two entries.
+
+The last entries may be "not known to be committed" although they were acknowledged, because a node
+records that only with its next write. A restore without --until and --before-index includes them.
+
 With --json, arguments keep their types. To repeat a write, send its "command" with a Redis client.
 If it has "python": true, call the method with those arguments, since redis-cli sends only text.
 Bytes among them appear as {"base64": "..."}.

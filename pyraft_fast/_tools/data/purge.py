@@ -27,6 +27,9 @@ NODE_SECONDS_MAX: Final = 3600.0  # for one node's purge, most of which is its s
 DESCRIPTION: Final = """\
 Remove all data that have been deleted so far from the files of every member. The cluster keeps
 serving. Backups, archives and log output are not touched.
+
+The cluster keeps each caller's latest answer, in case the call is sent again. Such an answer may
+hold deleted data, so this command first waits about a minute for recent ones to expire.
 """
 EPILOG: Final = """\
 exit status: 0 all members are purged; 1 some are not, or nothing was changed; 2 invalid flags.
