@@ -34,8 +34,8 @@ OPTIONS: dict[str, dict[str, object]] = {
     "pyraft_fast.RaftNode": {
         "inherited_members": True, "merge_init_into_class": False, "show_bases": False,
         "filters": [
-            "!^_", "^__getitem__$", "!^request_(change|transfer|status|snapshot|backup)",
-            "!^(fail|shutdown_from_log|info_fields|read_log|reset_stats)$",
+            "!^_", "^__getitem__$", "!^request_(change|status|snapshot|backup)",
+            "!^(fail|shutdown_from_log|info_fields|reset_stats)$",
         ],
     },
     "pyraft_fast.Future": {"members": ["get", "done", "add_done_callback"]},
@@ -47,7 +47,7 @@ OPTIONS: dict[str, dict[str, object]] = {
     "pyraft_fast.testing.Cluster": {
         "members": [
             "__getitem__", "command", "later", "handlers", "node", "now", "replace", "pass_time",
-            "change_leader", "cut", "restart", "upgrade", "check", "close",
+            "change_leader", "cut", "restart", "upgrade", "send", "plan", "check", "close",
         ],
     },
 }  # fmt: skip
