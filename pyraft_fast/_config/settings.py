@@ -3,7 +3,7 @@
 Each field of `Settings` is also an argument of `RaftNode`. Its `Setting` gives the flag and the
 name in CONFIG. The command line, CONFIG and the tables in docs/settings.md are generated from
 these, and the consensus process gets the same values. So a value is checked by the same rule
-wherever it comes from.
+wherever it comes from. The tables show a help text up to its first period or semicolon.
 """
 # Annotations are not postponed here, so that help(RaftNode) shows types rather than strings.
 
@@ -349,7 +349,7 @@ class Settings:
     addr: str
     ensemble: Mapping[str, str] | None = _setting(
         "-e LIST",
-        "other members, separated by commas: [ID/]HOST:PORT (a name may resolve to several)",
+        "other members, separated by commas: [ID/]HOST:PORT. A name may resolve to several",
         _members,
     )
     peer: bool = False  # must be False; it keeps the order of pyraft's arguments
@@ -360,15 +360,21 @@ class Settings:
     _: KW_ONLY
     expect: int | None = _setting(
         "--expect N",
-        "number of founding nodes, if a name in -e resolves to several",
+        "number of founding nodes, if a name in -e resolves to several. An example is -i HOSTNAME "
+        "-a :5010 -e raft-headless:5010 --expect 3",
         number(1, MEMBERS_MAX, "nodes"),
     )
     folder: str = _setting(
-        "--dir FOLDER", "folder for the log and the snapshots", _folder, "dir", default="."
+        "--dir FOLDER",
+        "the data directory, for the Raft log and the snapshots",
+        _folder,
+        "dir",
+        default=".",
     )
     bind: str | None = _setting(
         "--bind HOSTS",
-        "addresses to listen on, if not the advertised one; -::1 means ::1 if it exists",
+        "addresses to listen on, if not that of -a, as in a container. Redis clients are served "
+        "on all of them, and others only on the one that fits -a. -::1 means ::1 if it exists",
         _binds,
         "bind",
     )
@@ -382,7 +388,7 @@ class Settings:
     )
     fsync: str = _setting(
         "--fsync MODE",
-        "when the log is synced: always, everysec or never; the last two may lose "
+        "when the Raft log is synced: always, everysec or never; the last two may lose "
         "acknowledged writes when hosts lose power",
         _sync_mode,
         "appendfsync",
@@ -391,16 +397,18 @@ class Settings:
     )
     digests: str = _setting(
         "--digests MODE",
-        "which entries nodes compare the effects of: off, sampled or all; all also holds "
-        "answers back until a majority agrees",
+        "which writes the nodes compare: off, sampled or all. sampled compares every handler and "
+        "script, and other writes in every 16th entry; a client can see a wrong result until its "
+        "node notices. all holds each reply until a majority agrees, which is slower",
         one_of("off", "sampled", "all"),
         "raft-digests",
         default="sampled",
     )
     on_divergence: str = _setting(
         "--on-divergence ACTION",
-        "what a node does if no majority has its data: repair, which may discard results of "
-        "the last second, or stop",
+        "what a node does if no majority has its data: repair or stop. A repair may discard "
+        "results of the last second. With stop, the node exits with status 4, and if all nodes "
+        "differ, all stop",
         one_of("repair", "stop"),
         "raft-on-divergence",
         default="repair",
@@ -414,7 +422,8 @@ class Settings:
     )
     election_ms: tuple[int, int] = _setting(
         "--election-ms MIN-MAX",
-        "election timeout, drawn at random",
+        "election timeout, drawn at random. It decides how soon a dead leader is replaced, and "
+        "should be ten times the round trip between nodes or more",
         _election_range,
         "raft-election-ms",
         lambda ends: f"{ends[0]}-{ends[1]}",
@@ -422,8 +431,9 @@ class Settings:
     )
     failover_wait_seconds: int = _setting(
         "--failover-wait SECONDS",
-        "let commands wait this much longer than 2.5 s before they fail, so that they outlast an "
-        "election with a long --election-ms; raise the timeouts of your clients by as much",
+        "let commands wait this much longer than 2.5 s before they fail. They then outlast an "
+        "election with a long --election-ms, or a large write on a slow link; raise the timeouts "
+        "of your clients by as much",
         number(0, 3600, "seconds"),
         "raft-failover-wait",
         changes=True,
@@ -442,14 +452,16 @@ class Settings:
     )
     history_seconds: int = _setting(
         "--history SECONDS",
-        "keep old snapshots and log, so that `restore` can go back this far; 0 keeps none",
+        "how far back `restore` can go. The node keeps old snapshots and Raft log for this long; "
+        "0 keeps none",
         number(0, 2**31 - 1, "seconds"),
         "raft-history",
         default=3600,
     )
     password: str | None = _setting(
         "--requirepass PASSWORD",
-        "password that clients must give; visible in ps, so prefer the next flag",
+        "password that clients must give; visible in ps, so prefer the next flag. On this node, "
+        "it is a password of the user `default` in addition to any that the cluster has",
         _password,
         "requirepass",
         lambda word: "(set)" if word else "",
@@ -457,14 +469,15 @@ class Settings:
     )
     password_file: str | None = _setting(
         "--requirepass-file FILE",
-        "read that password from a file, and follow its changes; a line `also PASSWORD` adds "
-        "another",
+        "read that password from a file. The node follows its changes, and a line `also PASSWORD` "
+        "adds another",
         _file,
         secret=True,
     )
     acl_file: str | None = _setting(
         "--aclfile FILE",
-        "users of this node, as in Redis; they override the cluster's users of the same names",
+        "users of this node, as in Redis; they override the cluster's users of the same names. "
+        "The line `user default on nopass ~* &* +@all`, which Redis writes by itself, is ignored",
         _file,
         "aclfile",
     )
@@ -478,7 +491,8 @@ class Settings:
     )
     export_format: str = _setting(
         "--export-format NAME",
-        "which server can load an RDB export that has fields that expire: valkey or redis",
+        "the server that an RDB export is for: valkey or redis. It matters only for hash fields "
+        "that expire, which need Valkey 9 or Redis 7.4, or later",
         one_of("valkey", "redis"),
         "export-format",
         changes=True,
@@ -486,7 +500,8 @@ class Settings:
     )
     clients_max: int = _setting(
         "--maxclients N",
-        "maximum number of clients on this node; the open-file limit may lower it",
+        "maximum number of clients on this node. It needs as many open files, plus 128; the "
+        "command pyraft-fast raises its soft limit, but your own program has to do that itself",
         number(1, 2**32 - 1, "clients"),
         "maxclients",
         changes=True,
@@ -502,7 +517,9 @@ class Settings:
     )
     memory_bytes_max: int = _setting(
         "--maxmemory BYTES",
-        "memory that this node may use, such as 64mb or 2gb; 0 sets no limit",
+        "memory that this node may use, such as 64mb or 2gb; 0 sets no limit. It applies to "
+        "used_memory in INFO, which leaves out what an empty node takes, and what C libraries "
+        "allocate. As in Redis, a full node refuses a script when its first write needs memory",
         memory,
         "maxmemory",
         changes=True,
@@ -510,8 +527,9 @@ class Settings:
     )
     eviction: str = _setting(
         "--maxmemory-policy POLICY",
-        "which keys to evict at that limit: noeviction, or allkeys- or volatile- with "
-        "lru, lfu, random or (volatile) ttl",
+        "which keys to evict at that limit. The policies are noeviction, allkeys-lru, "
+        "allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random and "
+        "volatile-ttl",
         redis_choice(*POLICIES),
         "maxmemory-policy",
         changes=True,
@@ -527,8 +545,9 @@ class Settings:
     )
     clients_memory_max: int | str = _setting(
         "--maxmemory-clients BYTES",
-        "memory for the buffers of all clients, or a share of --maxmemory such as 10%; beyond "
-        "it, the largest are disconnected; 0 sets no limit",
+        "memory for the buffers of all clients. It can be a share of --maxmemory, such as 10%; 0 "
+        "sets no limit. Beyond it, the largest clients are disconnected, so choose more than your "
+        "largest reply or transaction. CLIENT NO-EVICT ON exempts a client",
         _memory_or_share,
         "maxmemory-clients",
         changes=True,
@@ -536,7 +555,7 @@ class Settings:
     )
     output_limits: str = _setting(
         "--client-output-buffer-limit LIMITS",
-        "unread output at which a client is disconnected, as in 'pubsub 32mb 8mb 60'",
+        "unread output at which a client is disconnected. An example is 'pubsub 32mb 8mb 60'",
         _output_limits,
         "client-output-buffer-limit",
         changes=True,
@@ -560,7 +579,8 @@ class Settings:
     )
     databases: int = _setting(
         "--databases N",
-        "databases that clients may SELECT; the leader's value applies to all nodes",
+        "databases that clients may SELECT; the leader's value applies to all nodes. If you lower "
+        "it, the keys of higher databases are kept until you raise it again",
         number(1, DATABASES_MAX, "databases"),
         "databases",
         default=16,
@@ -574,32 +594,32 @@ class Settings:
     )
     observer: bool = _setting(
         "--observer",
-        "hold all data and serve clients, but never vote or count towards a majority",
+        "hold all data and serve clients, but never vote",
         default=False,
     )
     drill: bool = _setting(
         "--drill",
-        "run on restored data without harm: stay alone whatever -e and --groups say, run no leader "
-        "tasks or timers, and hand out no jobs of a Queue or Schedule",
+        "run on restored data without harm. The node stays alone whatever -e and --groups say, "
+        "runs no leader tasks or timers, and hands out no jobs of a Queue or Schedule",
         _yes_no,
         default=False,
     )
     dedicated: bool = _setting(
         "--dedicated",
-        "in a web server, run the node in a process of its own, so that a busy worker cannot slow "
-        "it down; no worker has node.data then",
+        "in a web server, run the node in a process of its own. A busy worker then cannot slow it "
+        "down, but no worker has node.data",
         default=False,
     )
     dedicated_from: str | None = _setting(
         "--dedicated-from MODULE:NAME",
-        "like --dedicated, and names the node that this process imports, or a function that "
-        "makes it",
+        "like --dedicated, and names the node to import. NAME may also be a function that makes it",
         _object_name,
     )
     priority: int = _setting(
         "--priority N",
-        "leadership moves to the voter with the highest that can take writes; with 0, a node "
-        "leads only until it can hand over",
+        "the ready voter with the highest priority leads. The range is 0 to 1000, and with 0 a "
+        "node leads only until it can hand over. A leader that hangs is replaced, whatever its "
+        "priority",
         number(0, 1000, "points"),
         "raft-priority",
         changes=True,
@@ -607,15 +627,16 @@ class Settings:
     )
     replace_after_seconds: int = _setting(
         "--replace-after SECONDS",
-        "remove a member that is silent for this long, if a new node has replaced it or the "
-        "cluster can do without it; 0 never does",
+        "remove a member that is silent for this long; 0 never does. The leader removes one per "
+        "period, and only if three or more voters remain and could lose another. Choose hours, "
+        "longer than any outage that you would wait out",
         number(0, 2**31 - 1, "seconds"),
         "raft-replace-after",
         default=0,
     )
     write_seconds_max: int = _setting(
         "--write-timeout SECONDS",
-        "interrupt a write or timer of a machine that has run for this long",
+        "interrupt a machine's write or timer after this long",
         number(1, 86_400, "seconds"),
         "raft-write-timeout",
         changes=True,
@@ -623,7 +644,7 @@ class Settings:
     )
     read_seconds_max: int = _setting(
         "--read-timeout SECONDS",
-        "interrupt a read of a machine that has run for this long; 0 never does",
+        "interrupt a machine's read after this long; 0 never does",
         number(0, 86_400, "seconds"),
         "raft-read-timeout",
         changes=True,
@@ -666,19 +687,20 @@ class Settings:
     )
     accept_changes: bool = _setting(
         "--accept-changes",
-        "if no other node has the data: replay the log even though its results have "
-        "changed, which may change the data",
+        "replay the Raft log even though its results have changed. This applies only if no other "
+        "node has the data, and may change them",
         default=False,
     )
     check_machines: bool = _setting(
         "--check-machines",
-        "has no effect, since writes of typed machines need not be deterministic",
+        "has no effect; writes of typed machines need not be deterministic",
         default=False,
     )
 
     protected: bool = _setting(
         "--protected",
-        "refuse clients from other hosts until a password is set",
+        "refuse clients from other hosts until a password is set. A proxy on this host counts as "
+        "local, and lets everybody in",
         _yes_no,
         "protected-mode",
         _word,
@@ -694,7 +716,8 @@ class Settings:
     )
     tls_cert_file: str | None = _setting(
         "--tls-cert-file FILE",
-        "this node's certificate, followed by any intermediate certificates (PEM)",
+        "this node's certificate (PEM). Any intermediate certificates follow it in the file. "
+        "Without --tls-cluster, CONFIG SET can switch to another certificate and key",
         _file,
         "tls-cert-file",
         changes=True,
@@ -981,15 +1004,16 @@ SETTINGS: Final[dict[str, Setting]] = {
     "nid": Setting(
         "-i",
         "ID",
-        "the node's id (default: that of the data in its folder, or else the address); "
-        "HOSTNAME names a new node after its host",
+        "the node's id. It selects the node's files, so keep it; nodes that share a data "
+        "directory each need one. HOSTNAME names a new node after its host (default: the id of "
+        "the data in --dir, or else the address)",
         check_nid,
     ),
     "addr": Setting(
         "-a",
         "IP:PORT",
-        "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT "
-        "uses the host's outward-facing address",
+        "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT uses "
+        "the host's outward-facing address. Write IPv6 as [fd00::2]:5010",
         read_address,
     ),
     **{field.name: field.metadata["setting"] for field in fields(Settings) if field.metadata},

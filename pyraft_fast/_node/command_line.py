@@ -87,7 +87,8 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
             "--config",
             dest="raft_config",
             metavar="FILE",
-            help="read settings from a file like redis.conf; flags override it",
+            help="read settings from a file like redis.conf; flags override it. A relative file "
+            "name in it is looked for in `dir`, in the working directory, and beside the file",
         )
     left_out = []
     for name, setting in SETTINGS.items():
@@ -102,7 +103,8 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         action=_Store,
         dest="load",
         metavar="FILE",
-        help="start a new cluster from this backup; ignored by nodes that already have files",
+        help="start a new cluster from this backup. The file must be uncompressed, and nodes that "
+        "already have files ignore it",
     )
     section("-loglevel").add_argument(
         "-loglevel",
@@ -117,7 +119,9 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         "-logfile",
         action=_Store,
         metavar="FILE",
-        help="also log to this file (keeps 10 files of 1 MiB)",
+        help="also log to this file. The node keeps 10 files of 1 MiB, and makes a new one when "
+        "logrotate has moved it. With `logfile` in a configuration file, the name is relative to "
+        "`dir`, and the command pyraft-fast ignores SIGHUP, which would otherwise stop it",
     )
     section("--version").add_argument(
         "--version",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
@@ -108,24 +109,31 @@ def listed_commands() -> Iterator[tuple[str, str, CommandSpec]]:
 
 
 def page_as_it_should_be() -> str:
-    """The page, with a table of our own commands and the syntax of all others."""
-    page = PAGE.read_text().partition("\n## ")[0]
-    page += "\n## Our own commands\n\n| command | what it does | kind |\n| --- | --- | --- |\n"
+    """The page, with the names of Redis' commands and a table of our own."""
+    own = ["| command | what it does | kind |", "| --- | --- | --- |"]
     groups = defaultdict(lambda: defaultdict(list))
     for group, name, command in listed_commands():
-        syntax = f"{name.upper()} {command.syntax}".rstrip()
         kind = "local" if command.local else command.kind
         if is_our_own(name, command):
-            cell = syntax.replace("|", "\\|")
-            page += f"| `{cell}` | {command.summary} | {kind} |\n"
+            cell = f"{name.upper()} {command.syntax}".rstrip().replace("|", "\\|")
+            own.append(f"| `{cell}` | {command.summary} | {kind} |")
         else:
-            groups[group][kind].append(syntax)
+            groups[group][kind].append(name.upper())
+
+    lines = [PAGE.read_text().partition("\n## Commands of Redis")[0], "## Commands of Redis"]
     for group, kinds in sorted(groups.items()):
-        page += f"\n## {group}\n"
-        for kind, lines in sorted(kinds.items()):
-            listing = "\n".join(lines)
-            page += f"\n{kind.capitalize()}:\n\n```text\n{listing}\n```\n"
-    return page
+        lines += ["", f"### {group}", ""]
+        for kind, names in sorted(kinds.items()):
+            # A stand-in for the space keeps a subcommand on one line with its command.
+            listing = ", ".join(f"`{name}`".replace(" ", "~") for name in names)
+            item = textwrap.fill(
+                f"- {kind.capitalize()}: {listing}",
+                130,
+                subsequent_indent="  ",
+                break_on_hyphens=False,
+            )
+            lines.append(item.replace("~", " "))
+    return "\n".join([*lines, "", "## Our own commands", "", *own, ""])
 
 
 def test_the_reference_lists_all_commands() -> None:

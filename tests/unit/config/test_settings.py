@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import logging
+import re
 from pathlib import Path
 from typing import Any
 
@@ -223,17 +224,23 @@ def page_as_it_should_be() -> str:
     for section in parser._action_groups:
         if section._group_actions:
             lines += ["", f"## {section.title.capitalize()}", ""]
-            lines += ["| flag | meaning | in `RaftNode` | in `CONFIG` |", "| --- " * 4 + "|"]
+            lines += ["| flag | meaning | in `RaftNode` | `CONFIG SET` |", "| --- " * 4 + "|"]
             lines += map(row_of, section._group_actions)
     return "\n".join(lines) + "\n"
 
 
 def row_of(action: argparse.Action) -> str:
+    """A flag's row. It has the first clause of the help text, and any default but 0."""
     (flag,) = action.option_strings
     name = next((name for name, one in SETTINGS.items() if one.flag == flag), "")
-    config = SETTINGS[name].config if name else ""
+    config = SETTINGS[name].config if name and SETTINGS[name].changes else ""
+    config = "loglevel" if flag == "-loglevel" else config
     written = f"{flag} {action.metavar or ''}".rstrip()
-    cells = (f"`{written}`", action.help % (), name and f"`{name}`", config and f"`{config}`")
+    text = action.help % ()
+    meaning = re.split(r"[.;] | \(default: ", text)[0]
+    if default := re.search(r" \(default: (?!0\)).{1,20}\)$", text):  # long ones need the details
+        meaning += default[0]
+    cells = (f"`{written}`", meaning, name and f"`{name}`", config and f"`{config}`")
     return ("| " + " | ".join(str(cell) for cell in cells) + " |").replace("  ", " ")
 
 
