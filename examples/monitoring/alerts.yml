@@ -96,7 +96,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the nodes of {{ $labels.instance }} had different data, and some results were discarded"
-          description: pyraft-fast status names the command and the log entry. Fix the command and check what it wrote. RAFT.REPAIR CLEAR ends this alert.
+          description: pyraft-fast status names the command and the log entry. Follow "After a repair" in Troubleshooting. RAFT.REPAIR CLEAR ends this alert.
 
       - alert: PyraftCommandSuspended
         expr: pyraft_commands_suspended > 0
@@ -134,7 +134,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }} is off by {{ $value }} s"
-          description: Fix time synchronisation on that machine.
+          description: Fix time synchronisation on that host.
 
       - alert: PyraftDiskSlow
         expr: histogram_quantile(0.99, rate(pyraft_log_sync_seconds_bucket[5m])) > 0.1

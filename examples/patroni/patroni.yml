@@ -9,6 +9,7 @@ scope: demo
 
 zookeeper:
   hosts: [127.0.0.1:2181, 127.0.0.1:2182, 127.0.0.1:2183]
+  # Leave out set_acls, which needs x509 ACLs.
   # If the nodes have a password or users:
   # auth_data: {digest: "patroni:PASSWORD"}
   # If they have --tls-port:

@@ -3,7 +3,7 @@
 Raft gives all nodes the same log. They have the same data only if every command is deterministic,
 and a program's write handler may call `time.time()` or read a setting. So each node hashes what its
 commands change, and compares the hashes. `_server.repair` decides what follows from a difference.
-docs/troubleshooting.md lists what this catches, and what it misses.
+docs/troubleshooting.md tells users what to do then.
 
 Terms
 -----
@@ -17,6 +17,19 @@ Terms
   entry. Mode `all` samples every entry, and delays replies until a majority agrees. Mode `off`
   compares nothing.
 - A *report* is a note with a node's digests.
+
+What digests miss
+-----------------
+- Replies, reads, and the order in which new keys were added.
+- A handler's change inside a stored container, if that has over a million values, if the change is
+  in the middle of a text over 16 KiB, if the handler loops over more than 4,096 keys, or if it has
+  kept the container from an earlier command. A value assigned to a key is always compared in full.
+- A change inside a large container just before all nodes restart, or while 100,000 other keys wait
+  for their check. It is compared when a write handler next fetches that key.
+- A wrong result of a built-in write, unless its entry is sampled. Even then, only the length and
+  the ends of a large value are compared.
+- In a cluster of one node, a different replay of the last 0.1 seconds before a power cut, or of
+  more with `--fsync never`.
 
 Modules
 -------

@@ -38,6 +38,13 @@ so. So it sends `settle 7` to the target, whose log puts the chunk and that ques
     source      finish: it answers MOVED            finish: it serves n again, which is 6
                 drop: it deletes its copy           export 8: the move starts over
 
+What a move costs
+-----------------
+Keys are copied while they are in use, and writers are slowed down if the copy cannot keep up. A
+large key that is replaced meanwhile must be copied again, which can lengthen the freeze. A move
+starts over if the source's leader changes or either group is flushed. It fails after ten attempts,
+or at once if the target passes 90 % of its `maxmemory`, and the slots then stay where they were.
+
 The modules
 -----------
     replicated state      state, slots, codec, entries, moves, shared

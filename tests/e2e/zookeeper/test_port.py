@@ -147,7 +147,7 @@ def test_a_creators_acl_does_not_admit_those_who_share_its_login(
 def test_znodes_whose_acl_names_the_login_stay_usable_and_can_be_found(
     node: Node, port: int, tmp_path: Path
 ) -> None:
-    """Earlier releases stored such ACLs. docs/zookeeper.md has the search."""
+    """Earlier releases stored such ACLs, and `pyraft-fast state zookeeper znodes` finds them."""
     shared = [(31, "digest", identity_of(f"default:{PASSWORD}"))]
     with logged_in(port) as client:
         own = zk.create("/earlier/own", acl=[(31, "auth", "")])
