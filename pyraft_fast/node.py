@@ -103,6 +103,9 @@ class RaftNode(NodeContextManager):
     it; nodes talk to each other on port + 1. `ensemble` maps the other members' ids to their
     addresses, and `worker` replaces the default handler tables. See `Settings` for the remaining
     arguments. Raises ConfigError for invalid values.
+
+    Port 0 picks a free port, which you then find in `addr`. If each worker of a web server starts a
+    node that you have created yourself, set `is_shared = True` first.
     """
 
     @_arguments_of(Settings)
@@ -167,7 +170,11 @@ class RaftNode(NodeContextManager):
 
     @property
     def random(self) -> random.Random:
-        """A random generator for handlers. For a given command it is the same on every node."""
+        """A random generator for handlers. For a given command it is the same on every node.
+
+        Its numbers can be predicted, so do not use it for secrets. For an id, write
+        `uuid.UUID(int=node.random.getrandbits(128), version=4)`.
+        """
         return self.engine.thread.random
 
     def get_peers(self) -> dict[str, Peer]:
@@ -218,7 +225,11 @@ class RaftNode(NodeContextManager):
     # Machines
 
     def __getitem__(self, machine: type[M]) -> type[M]:
-        """The commands of a machine: `await node[Orders].add("a", "pen", 3)`."""
+        """The commands of a machine: `await node[Orders].add("a", "pen", 3)`.
+
+        A call is sent as soon as you make it, in your OpenTelemetry trace. Several tasks can await
+        it. If nobody does and it fails, the error is logged.
+        """
         return self.reading(None)[machine]
 
     @property
@@ -246,6 +257,9 @@ class RaftNode(NodeContextManager):
         They are retried for `timeout` seconds, as a client's are, and a write takes effect once.
         For a handler or a Redis command, write `await node.retrying().call("incr", "visits")`, or
         in a thread, `node.retrying().sync.call("incr", "visits")`.
+
+        `timeout` limits how long the cluster may be unavailable, and not how long a command may
+        wait. To limit the whole call, use `asyncio.wait_for`.
         """
         is_number = isinstance(timeout, (int, float))
         calls: RetryingCalls | None = self._machine_calls.get(timeout) if is_number else None
@@ -323,6 +337,10 @@ class RaftNode(NodeContextManager):
         The first change holds the whole state, unless the node still has all changes after `since`.
         With `lazy`, the dicts of that state are read-only mappings that decode items on access.
         With `backlog_bytes`, the node keeps up to that much of what this reader has yet to read.
+
+        To resume after a restart, call this with `since` before you start the node. After a
+        migration, you get the whole state instead. The changes of one command are consecutive. A
+        web worker without the node keeps a copy of all machines in memory for this.
         """
         if not self.engine.thread.running and self.engine.calls.remote is None:
             self._feed.keep()
@@ -336,7 +354,7 @@ class RaftNode(NodeContextManager):
         """Wait until a condition is true: `await node.until(Jobs, lambda jobs: jobs.done)`.
 
         The condition runs like a `@read` whenever the machine changes. Returns its value, or raises
-        TimeoutError after `seconds`.
+        TimeoutError after `seconds`. In a thread, call `get()` on the result.
         """
         read = partial(self._read_machine, machine)
         return until(read, self.machines, machine, condition, seconds)
@@ -386,6 +404,9 @@ class RaftNode(NodeContextManager):
         In a handler, a built-in command runs at once, as with `redis.call` in a script. Elsewhere
         this waits for the answer, like `request`. OK is True, and scores are floats. An element
         of a list, or a value of a hash, may be a record: a list, tuple or dict, which is copied.
+
+        Strings come back as `str`, even if you have stored bytes. To get those, use
+        `reply.encode("utf-8", "surrogateescape")`.
         """
         reply = self.store.tracker.call(HandlerRun, self, words)
         if reply is not NotImplemented:
@@ -405,7 +426,8 @@ class RaftNode(NodeContextManager):
     def request(self, *cmd: Any, strict: bool = False) -> Any:
         """Run a command and wait for its value.
 
-        An error is returned as a falsy value, or raised if `strict` is set.
+        An error is returned as a falsy value, or raised if `strict` is set. Unlike `call`, this
+        keeps the types of its arguments, so pass keys, fields and members as `str`.
         """
         try:
             return self.propose(cmd)
@@ -508,6 +530,8 @@ class RaftNode(NodeContextManager):
 
         Returns False if the node already has files, such as those from `restore`, which it then
         keeps using. Raises StorageError if the snapshot cannot be read.
+
+        If pyraft's log lies beside its snapshot, the later writes in it run too.
         """
         if self.engine.thread.running or self.engine.calls.remote is not None:
             raise StartError("load() must be called before start()")
@@ -540,6 +564,9 @@ class RaftNode(NodeContextManager):
         """Fetch the applied entries from `start` up to but excluding `end`, as plain dicts.
 
         A separate thread reads the files, and returns at most LOG_ITEMS_MAX items.
+
+        Each has `index`, `term`, `ts` (Unix time), `worker_offset` and `cmd` (its words). The
+        cluster's own commands are included.
         """
         last = self.engine.status.applied_index
         until = last + 1 if end is None else min(end, last + 1)

@@ -29,6 +29,9 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
     `answer` must not change anything. It returns what the handler would return, or NotImplemented
     if the handler might change something; the command then goes through the log. It may be called
     several times for one command.
+
+    The node may also skip `answer`, so the handler must cope with such a call itself. `answer` may
+    be a `@read_handler`, with the same typed arguments as the write.
     """
 
     def decorate(handler: HandlerT) -> HandlerT:

@@ -59,7 +59,12 @@ class NodeContextManager(Lifecycle):
     # In a thread
 
     def __enter__(self: SelfT) -> SelfT:
-        """Start the node and wait until it can answer. See `start` and `wait_ready` for errors."""
+        """Start the node and wait until it can answer. See `start` and `wait_ready` for errors.
+
+        This waits for the other members without a time limit. To set one, call `start()` and
+        `wait_ready(30)`. In the block, Ctrl-C raises KeyboardInterrupt, and SIGTERM and SIGHUP end
+        the program with status 0. Your own signal handlers stay, and must call `shutdown()`.
+        """
 
         def end() -> NoReturn:
             raise SystemExit(0)

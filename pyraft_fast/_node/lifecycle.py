@@ -155,7 +155,10 @@ class Lifecycle(DataView):
 
     @_OverridableProperty
     def is_leader(self) -> bool:
-        """Whether this node leads, as far as it knows. For work, use a leader task instead."""
+        """Whether this node leads, as far as it knows. For work, use a leader task instead.
+
+        In a web worker without the node, this and `leader` can be 0.2 seconds late.
+        """
         return self.state == "l"
 
     @_OverridableProperty

@@ -91,6 +91,9 @@ class Cluster:
 
     `handlers` is a list of decorated functions, or a handler table. Machines that are not listed
     here are added on first use, as in `cluster[Orders]`.
+
+    Without pytest, use it in a `with` block, at whose end the nodes are compared. A second process
+    imports your machines and handlers, so define them at the top level of a module.
     """
 
     def __init__(
@@ -202,7 +205,12 @@ class Cluster:
 
     @property
     def node(self) -> RaftNode:
-        """The current leader, for code that needs a node."""
+        """The current leader, for code that needs a node.
+
+        A wait in the test's own thread advances the clock, and raises if only a later write could
+        end it. Other threads and coroutines really wait. Membership changes and backups are
+        refused.
+        """
         self._exposed_nodes[self.leader.node] = self.leader.number
         return self.leader.node
 
@@ -223,7 +231,7 @@ class Cluster:
 
     @property
     def now(self) -> datetime:
-        """The time in the cluster."""
+        """The time in the cluster, which starts on 2026-01-01."""
         return BEGINNING + timedelta(seconds=self._timeline.seconds)
 
     def pass_time(self, seconds: float | timedelta) -> None:

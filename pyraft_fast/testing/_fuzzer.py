@@ -125,6 +125,8 @@ def fuzz(
     Raises Fails with the shortest failing sequence, as code. A sequence fails if nodes differ, if
     `invariant(cluster)` returns False or raises after a step, or if a command raises anything other
     than a RaftException or one of `raises`. The sequences change only with `random_seed`.
+
+    `examples` is the number of sequences, and `values` is as for `commands`.
     """
     __tracebackhide__ = True
     Cluster(*machines).close()  # report an invalid machine directly

@@ -6,6 +6,7 @@ import pytest
 import redis
 
 from tests.e2e.cluster import WAIT_SECONDS, Cluster, cluster, eventually
+from tests.support.manual import blocks
 
 
 @pytest.fixture
@@ -55,21 +56,14 @@ def test_users_are_on_every_node_and_outlast_a_start(three: Cluster, tmp_path: P
     assert not [path for path, content in held.items() if b"pa55word" in content]
 
 
-UNLOCKING = """
-from pyraft_fast import raft
-
-with raft.make_default_node() as node:
-    node.request("acl", "setuser", "default", "on")
-"""
-
-
 @pytest.mark.long
 def test_the_advice_for_a_lock_out_keeps_the_majority(three: Cluster, nodes, tmp_path) -> None:
     three.wait_ready()
     leader = three.leader()
     three.follower().kill()
     leader.client().execute_command("acl", "setuser", "default", "off")
-    (program := tmp_path / "unlock.py").write_text(UNLOCKING)
+    (unlocking,) = blocks("troubleshooting.md", "python")
+    (program := tmp_path / "unlock.py").write_text(unlocking)
     spare = nodes("4", program=[str(program)]).start("--observer", "-e", leader.addr)
     assert spare.process.wait(WAIT_SECONDS) == 0, spare.text()
     eventually(lambda: leader.client().execute_command("del_node", 4), what=three.tails)

@@ -65,7 +65,9 @@ def missing_paths(page: Path) -> list[str]:
 
 
 def test_links_and_source_paths_exist() -> None:
-    found = {page.name: broken_links(page) + missing_paths(page) for page in PAGES}
+    found = {
+        str(page.relative_to(ROOT)): broken_links(page) + missing_paths(page) for page in PAGES
+    }
     assert not {name: wrong for name, wrong in found.items() if wrong}
 
 

@@ -68,7 +68,7 @@ LOAD
 LOG [<count> | RESET]
     Show the ACL log entries.
 SAVE
-    Save the current config to the ACL file.
+    Do nothing, since users are replicated and stored with the data.
 SETUSER <username> <attribute> [<attribute> ...]
     Create or modify a user with the specified attributes.
 USERS

@@ -115,7 +115,10 @@ class NonBlockingHandler(logging.Handler):
                 backlog.clear()
 
             if self._dropped and not backlog:
-                text = f"{self._dropped:,} log lines were dropped, because nothing read them"
+                text = (
+                    f"{self._dropped:,} log lines were dropped, because nothing read them; "
+                    "check the reader of standard error, such as journald"
+                )
                 self._dropped = 0
                 record = logging.LogRecord("pyraft_fast", logging.WARNING, "", 0, text, (), None)
                 backlog += self._encode(record)

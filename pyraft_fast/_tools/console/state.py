@@ -32,6 +32,9 @@ EPILOG: Final = """\
 The user needs the command RAFT.STATE, and read access to the machine's name as a key. With --json,
 a whole dict is taken from a backup if the user may make one and the values need no program.
 
+A long listing is read in pages, so it can miss items while others are removed. It masks a
+SecretStr, but not a password in a plain str.
+
 exit status: 0 done; 1 no such machine, field or item, or no answer; 2 invalid flags.
 """
 

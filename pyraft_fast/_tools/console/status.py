@@ -27,6 +27,8 @@ from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, Wron
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
+LAG is the number of log entries by which a node is behind. The user needs the command INFO.
+
 exit status: 0 all members are ready and take writes; 1 no node answers, or a group has no leader
 or takes no writes; 2 invalid flags; 3 the cluster works, but not all its members or commands do.
 """

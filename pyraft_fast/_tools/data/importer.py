@@ -58,7 +58,17 @@ EPILOG: Final = """\
   pyraft-fast import zk://10.0.0.9:2181 --to 10.0.0.1:5010
 
 With --follow, the command keeps copying changes and deletions. To switch over, stop all writes to
-the source and press Ctrl-C. After one last round, the cluster has everything.
+the source and press Ctrl-C. After one last round, the cluster has everything. Each round reads
+every value of the source, and needs about 200 bytes of memory per key.
+
+--delete leaves alone the databases that are empty in the source. If slots of a Redis Cluster move
+during an import, run it again with --delete.
+
+A gzipped or piped file needs room for an uncompressed copy in TMPDIR. An AOF or a ZooKeeper's
+tree is read into this command's memory first.
+
+Streams lose the record of XADD IDMP, so let producers finish their retries first. Entries that
+XNACK has released stay pending under an empty consumer name, where XAUTOCLAIM finds them.
 
 Anything that could not be imported is listed with the reason.
 

@@ -28,6 +28,9 @@ EPILOG: Final = """\
   pyraft-fast replay n1 --program "my_node.py --every 5"      (a program with flags of its own)
   pyraft-fast replay n1 --program "-m uvicorn orders:app"     (one that is started as a module)
 
+Only writes that are still in the Raft log are covered. Writes of machines never differ, because
+the Raft log holds their results.
+
 exit status: 0 nothing differs; 1 something does; 2 nothing was compared: wrong flags, files that
 cannot be used, or a program that does not get to the start of a node.
 """

@@ -86,7 +86,8 @@ class Answer(AwaitableCall[R_co]):
     def cancel(self) -> None:
         """Stop waiting. A blocked command gives up its place, but one that is running goes on.
 
-        Cancelling a coroutine that awaits the answer does the same.
+        Cancelling a coroutine that awaits the answer does the same. A write that has been sent
+        still takes effect.
         """
         self._is_awaited = True
         if not self.future.is_abandoned:

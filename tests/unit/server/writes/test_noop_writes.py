@@ -360,7 +360,6 @@ def test_pipelines_are_answered_as_one_by_one(
 
 
 def test_a_users_handler_may_say_when_it_has_nothing_to_do(tmp_path: Path) -> None:
-    """The example of docs/api.md."""
 
     def nothing_to_take(node: Any, words: Sequence[Any]) -> Any:
         return NotImplemented if node.data.get(words[1]) else None
