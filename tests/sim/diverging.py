@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 ALARMS: Final = ("data differ from", "has another outcome", "has differed from", "were repaired")
 ADVICE: Final = re.compile(r"`redis-cli -h (\S+) -p \d+ (\S+)`")
-NOTICE_SECONDS: Final = 1.0  # as docs/guarantees.md promises
+NOTICE_SECONDS: Final = 1.0  # as docs/troubleshooting.md promises
 CALM_SECONDS: Final = 3.0  # for a repair that nothing disturbs
 TROUBLE_SECONDS: Final = 1.5  # after the fault, in which other faults begin
 AMBUSH_SECONDS: Final = 0.02  # after a declaration, before its snapshot is safe

@@ -7,7 +7,7 @@ import pytest
 from tests.sim.cluster import Cluster
 from tests.support.samples import sample
 
-SENT_AWAY_SECONDS = (11.8, 14.0)  # docs/guarantees.md: about 13 s
+SENT_AWAY_SECONDS = (11.8, 14.0)  # docs/limits.md: about 12 s
 
 
 @pytest.mark.parametrize("role", sample(1, ["leader", "follower"]))

@@ -15,7 +15,7 @@ from tests.sim.scenarios.load import Load
 from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken, require
 
-LEASE_SECONDS = 0.216  # docs/guarantees.md
+LEASE_SECONDS = 0.216  # with the default timeouts
 HEARTBEAT_SECONDS = 0.05
 TICK_SECONDS = 0.01
 WRITE_SECONDS = 0.01  # more than a write takes that waits for no loan

@@ -9,7 +9,7 @@ from tests.sim.cluster import Client, Cluster, Node, Reply
 from tests.sim.scenarios.load import Load
 from tests.support.samples import sample
 
-LEASE_SECONDS = 0.216  # docs/guarantees.md
+LEASE_SECONDS = 0.216  # with the default timeouts
 ROUND_TRIP_SECONDS = 0.001  # between a client and its node
 AGE_SECONDS = 0.2
 CURRENT = ("linearizable", "lease", "max-age 200")  # never older than AGE_SECONDS
