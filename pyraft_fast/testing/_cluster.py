@@ -9,7 +9,7 @@ of these, and then run the loop until the nodes have reacted.
 
 There are three ways to run the loop:
 
-    _settle   runs the callbacks and ordinary timers that are due now
+    _settle   runs what is due now, except polls, and pauses for the program's callbacks
     settle    also runs each overdue poll once
     _step     moves the clock to the next ordinary timer or expiry, and then calls `_settle`
 
@@ -59,6 +59,7 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.node import RaftNode
+from pyraft_fast.testing._callbacks import CallbackQueue, ReplacedCallbacks
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group
 from pyraft_fast.testing._elsewhere import NotRun, shared_twin
 from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
@@ -111,6 +112,7 @@ class Cluster:
         self._timeline = Timeline(POLLERS)
         self._group = Group(self._timeline, nodes)
         self._history = History()
+        self._events = CallbackQueue(self._lock)
         self._program = ProgramCode(self._is_used)
         self._folder: tempfile.TemporaryDirectory[str] | None = None
         self._snapshot = Checkpoint()  # the newest
@@ -119,6 +121,7 @@ class Cluster:
         # nodes, and points these objects at them.
         self._exposed_nodes: dict[RaftNode, int] = {}
         self._restores: list[Callable[[], None]] = []  # each undoes one `replace`
+        self._replaced: list[ReplacedCallbacks] = []
 
         self._program.update(table_of(handlers or ()))
         for kind in machines:
@@ -132,9 +135,12 @@ class Cluster:
         return any(step.name == name for step in self._history.results)
 
     def _start(self, number: int, saved: Checkpoint) -> InProcessReplica:
+        where = f"on node {number}"
         replica = InProcessReplica(
-            number, self._program, self, self._group, self._history, f"on node {number}", saved
+            number, self._program, self, self._group, self._history, where, saved, self._events
         )
+        for replaced in self._replaced if number == 1 else ():
+            replica.callbacks.forward_to(replaced.notify)
         replica.begin()
         return replica
 
@@ -211,12 +217,17 @@ class Cluster:
 
         The cluster gets its machines and handlers. The object stays the same, so it does not matter
         where the program has imported it, or which of its commands are bound to routes.
+
+        Its callbacks stay its own. They run for node 1's events, from `start` until `shutdown`.
         """
         with self._lock:
             for kind in node.machines:
                 self._program.add(kind)
             self._program.update(handlers_of(node))
-            self._restores.append(stand_in(node, self._replicas[0].node))
+            callbacks = ReplacedCallbacks(node, self._events, self.settle)
+            self._restores.append(stand_in(node, self._replicas[0].node, callbacks))
+            self._replicas[0].callbacks.forward_to(callbacks.notify)
+            self._replaced.append(callbacks)
             self._exposed_nodes[node] = 1
 
     # Faults and time
@@ -312,7 +323,8 @@ class Cluster:
         with self._lock:
             before = self._snapshot
             self._snapshot = self._write_snapshot()
-            self._restart([self._snapshot, before])
+            self._stop_nodes()
+            self._start_nodes([self._snapshot, before])
 
     def upgrade(self, *machines: type[Machine]) -> None:
         """Restart all nodes with new versions of machines, keeping their state.
@@ -339,12 +351,15 @@ class Cluster:
             # The old entries cannot be compared under the new program, so the log and the history
             # begin anew from a snapshot. Its `command_count` is a position in the new history.
             base = self._write_snapshot()._replace(command_count=0)
+            self._stop_nodes()
             self._group.entries = RecordedEntries(base)
             self._history = History()
             self._snapshot = base
             self._program = ProgramCode(self._is_used, {**self._program}, [*known, *added.values()])
-            self._restart([])
-            self._migrate()
+            with self._events.held():  # a callback may call the new version of a machine
+                self._start_nodes([])
+                self._migrate()
+            self._settle()
 
     def plan(self, *machines: type[Machine]) -> dict[str, list[Any]]:
         """Check a release as `pyraft-fast versions --program` does, and change nothing.
@@ -358,16 +373,29 @@ class Cluster:
             store = read_stores(self._write_snapshot().path, lambda _: True)
         return machine_forecast(store, machines_over(store, machines).versions)
 
-    def _restart(self, snapshots: Sequence[Checkpoint]) -> None:
+    def _stop_nodes(self) -> None:
+        """Stop all replicas for a restart, and run the callbacks of their shutdown."""
+        for old in self._replicas:
+            # A loop that a callback has started must end, since it will be started again. Other
+            # loops belong to the test, and outlive a restart.
+            if self._has_callbacks(old):
+                old.node.shutdown_event.set()
+            old.abort()
+            self._program.dismiss(old.node)
+        self._events.run()
+        for old in self._replicas:
+            old.callbacks.stop(0)
+
+    def _has_callbacks(self, replica: InProcessReplica) -> bool:
+        replaced = self._replaced if replica.number == 1 else []
+        return replica.callbacks.has_any() or any(one.callbacks.has_any() for one in replaced)
+
+    def _start_nodes(self, snapshots: Sequence[Checkpoint]) -> None:
         """Replace all replicas. Node 1 starts from `snapshots[0]`, node 2 from the next, and so on.
 
         The remaining nodes replay the whole log, on top of the checkpoint at which it begins.
         """
         self._group.starts += 1  # new sessions, or new batches would be skipped as duplicates
-        for old in self._replicas:
-            old.abort()
-            self._program.dismiss(old.node)
-
         for place, old in enumerate(self._replicas):
             saved = snapshots[place] if place < len(snapshots) else self._group.entries.base
 
@@ -466,7 +494,10 @@ class Cluster:
         """Run the loop, without polls, until it is idle. Raises RaftException if a node failed."""
         if self._timeline.running_thread:  # we are inside the loop, which goes on when we return
             return
-        self._timeline.run()
+        self._timeline.run(self._events.is_due)
+        while self._events.is_due():
+            self._events.run()
+            self._timeline.run(self._events.is_due)
 
         # A node turns anything that a handler raises into an error reply. But Ctrl-C or
         # `pytest.fail` is meant for the test, so we raise it again here.
@@ -535,11 +566,19 @@ class Cluster:
             self.close()
 
     def close(self) -> None:
-        """End the waits of other threads, restore replaced nodes, and remove the snapshots."""
+        """Stop the nodes, end other threads' waits, restore replaced nodes, remove snapshots."""
         with self._lock:
             for replica in self._replicas:
                 replica.node.shutdown()
                 replica.waits.end_all(ClusterDown("the test cluster was closed"))
+                if self._has_callbacks(replica) and not replica.state.is_stopping:
+                    replica.abort()  # `on_shutdown` must find its node stopped
+            self._events.run()
+            for replica in self._replicas:
+                replica.callbacks.stop(0)
+            for replaced in self._replaced:
+                replaced.callbacks.stop(0)
+
             while self._restores:
                 self._restores.pop()()
             self._exposed_nodes.clear()

@@ -141,7 +141,7 @@ class Group:
     def report_roles(self) -> None:
         """Tell every node its role, and have it send its pending batches again."""
         for number, member in self.members.items():
-            member.post(member.events.role, self.role_of(number))
+            member.report_role(self.role_of(number))
         for member in self.members.values():
             member.post(member.events.resend)
 
@@ -174,10 +174,32 @@ class InMemoryConsensus:
         # The index of the last entry put into the ring; None until the node has loaded its
         # snapshot.
         self._published: int | None = None
+        self._role: RoleStatus | None = None  # the last one that was reported
         self.post = group.timeline.call_soon
         group.members[number] = self
         ready = Ready(CLUSTER, str(number), number, group.starts, saved.path, saved.last)
         self.post(events.ready, ready)
+
+    def report_role(self, now: RoleStatus) -> None:
+        """Tell the node its role, after the roles that a real node would pass on the way to it.
+
+        The program's callbacks hear of each. A follower that takes over gets `on_candidate`,
+        `on_ready` and `on_leader`, and the other nodes get `on_ready` once they know of it.
+        """
+        before, self._role = self._role, now
+        on_the_way = None
+        if before is None:
+            on_the_way = "follower"  # every node starts as one
+        elif before.role == "follower" and now.role == "leader":
+            on_the_way = "candidate"
+        elif before.role == "leader" and now.role != "leader":
+            on_the_way = "follower"
+        elif before.role == now.role == "follower" and before.term != now.term:
+            on_the_way = "follower"  # of no leader, during the election
+
+        if on_the_way is not None:
+            self.post(self.events.role, RoleStatus(on_the_way, now.term, "", "", False))
+        self.post(self.events.role, now)
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
         """Commit a batch of `count` commands. `start` and `batch` are the numbers of its session.

@@ -23,6 +23,7 @@ from pyraft_fast.log import LogItem
 from pyraft_fast.machines._changes import Changes, Condition
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
+from pyraft_fast.testing._callbacks import ReplacedCallbacks
 
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
@@ -38,8 +39,7 @@ class SimulatedNode(RaftNode):
 
     engine: Any  # a `SimulatedEngine`, whose module imports this one
 
-    # Whether an unknown machine is added to the cluster on first use. This is off for a program's
-    # own node, so that a machine that it forgot to list fails in tests as it would in production.
+    # Whether an unknown machine is added to the cluster on first use.
     adds_machines = True
 
     def _find(self, machine: type[Machine]) -> Machine:
@@ -125,6 +125,27 @@ class SimulatedNode(RaftNode):
         return found
 
 
+class ReplacedNode(SimulatedNode):
+    """A program's own node while it stands for node 1. `stand_in` derives a class from this."""
+
+    adds_machines = False  # a machine that the program forgot to list must fail, as in production
+    _own_callbacks: ReplacedCallbacks
+
+    def start(self) -> None:
+        """Undo `shutdown`, and run the callbacks of a start."""
+        super().start()
+        self._own_callbacks.start()
+
+    def shutdown(self) -> None:
+        """Tell background loops to finish, and run the callbacks of a shutdown."""
+        super().shutdown()
+        self._own_callbacks.shutdown()
+
+    def _call_back(self, name: str) -> None:
+        for function in self._own_callbacks.worker.callbacks(name):
+            function(self)
+
+
 def handlers_of(node: RaftNode) -> dict[str, Any]:
     """The entries that a program has put into a node's handler table, without its callbacks.
 
@@ -146,7 +167,9 @@ def become(node: RaftNode, other: RaftNode) -> None:
     )
 
 
-def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
+def stand_in(
+    real: RaftNode, simulated: RaftNode, callbacks: ReplacedCallbacks
+) -> Callable[[], None]:
     """Turn a program's node into a simulated one. Returns a function that turns it back."""
     kind = type(real)
     before = dict(vars(real))
@@ -157,8 +180,8 @@ def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
         )
 
     # If the program has its own subclass of RaftNode, keep that as a base, for its methods.
-    bases = (SimulatedNode,) if kind is RaftNode else (SimulatedNode, kind)
-    real.__class__ = type(kind.__name__, bases, {"adds_machines": False})
+    bases = (ReplacedNode,) if kind is RaftNode else (ReplacedNode, kind)
+    real.__class__ = type(kind.__name__, bases, {"_own_callbacks": callbacks})
     become(real, simulated)
 
     def restore() -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 from typing import Any
 
+from pyraft_fast.testing._callbacks import CallbackQueue
 from pyraft_fast.testing._consensus import Group
 from pyraft_fast.testing._entries import RecordedEntries
 from pyraft_fast.testing._history import History
@@ -31,7 +32,8 @@ def replay_log(
     owner: Any = None
     group = Group(Timeline(), 1)
     group.timeline.running_thread = threading.get_ident()
-    fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base)
+    events = CallbackQueue(threading.RLock())  # nobody runs it, so a replay calls no callbacks
+    fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base, events)
     fresh.replica.agreement.versions.refresh()
 
     # After `Cluster.upgrade`, the log builds on a snapshot, `base`. Loading that is a generator,

@@ -30,10 +30,9 @@ from typing import Any, Protocol, cast
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._native._system import MARK_BYTES
-from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.process.engine import Engine
-from pyraft_fast._server.process.engine_calls import EngineCalls
+from pyraft_fast._server.process.engine_calls import NOT_RUNNING, EngineCalls
 from pyraft_fast._server.process.engine_requests import OperatorRequests
 from pyraft_fast._server.process.service import STATUS_SECONDS, NodeService
 from pyraft_fast._server.process.serving_thread import ServingThread
@@ -43,9 +42,10 @@ from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._store.words import Words
 from pyraft_fast._tools.replay.tracer import Tracer
-from pyraft_fast.errors import ClusterDown, CommandError, RaftException
+from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
+from pyraft_fast.testing._callbacks import CallbackQueue, NodeCallbacks
 from pyraft_fast.testing._consensus import Group, InMemoryConsensus, addr_of
 from pyraft_fast.testing._entries import Checkpoint
 from pyraft_fast.testing._history import History, Recorder
@@ -105,10 +105,15 @@ class SimulatedCalls(EngineCalls):
 
     def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
         """Submit a command to this node, or to the one that has replaced it in a restart."""
-        if self._replica.state.is_stopping:  # a retried call outlives a restart
+        if not self._replica.state.is_stopping:
+            return self.drive(partial(super().submit_here, words, target, level))
+        if self._replica.successor is not None:  # a retried call outlives a restart
             successor: Engine = self._replica.successor.node.engine
             return successor.calls.submit_here(words, target, level)
-        return self.drive(partial(super().submit_here, words, target, level))
+
+        refused = Future(words, target)  # the caller is `on_shutdown`, for example
+        refused.set(TryAgain(NOT_RUNNING))
+        return refused
 
     def in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         """Run `action`, which completes `future`, on the timeline."""
@@ -239,7 +244,7 @@ class InProcessReplica(NodeService):
     `owner` is the cluster. `where` names the node in reports of differences, as in "on node 2".
     """
 
-    successor: InProcessReplica  # the replica that has replaced this one in a restart
+    successor: InProcessReplica | None = None  # the replica that has replaced this one in a restart
 
     def __init__(
         self,
@@ -250,6 +255,7 @@ class InProcessReplica(NodeService):
         history: History,
         where: str,
         saved: Checkpoint,
+        events: CallbackQueue,
     ) -> None:
         self.number = number
         self.owner = owner
@@ -285,7 +291,8 @@ class InProcessReplica(NodeService):
 
         # The base class calls this where a real node spawns its consensus process.
         spawn: Any = partial(InMemoryConsensus, group, number, saved)
-        super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
+        self.callbacks = NodeCallbacks(node, node.worker, events)
+        super().__init__(node, node.settings, self.callbacks, loop, spawn, system)
 
         # Report to the history: the effects of the logged commands that the applier runs, and the
         # exceptions of machines' writes and of reads. The recorder numbers the commands, and
@@ -345,3 +352,6 @@ class InProcessReplica(NodeService):
         replica.refuse_unsent(error)
         replica.drop_consensus()
         replica.flush_replies()
+
+        self.callbacks.notify_of_stop()
+        replica.cluster.roles.retire()

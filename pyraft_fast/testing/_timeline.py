@@ -102,8 +102,11 @@ class Timeline:
         while self._polls and self._polls[0][0] <= self.seconds:
             self._ready.append(heapq.heappop(self._polls)[2])
 
-    def run(self) -> None:
-        """Run all callbacks that are due, including those that they schedule."""
+    def run(self, is_paused: Callable[[], bool] = bool) -> None:
+        """Run all callbacks that are due, including those that they schedule.
+
+        If `is_paused` returns True in between, the rest is left for the next run.
+        """
         ready = self._ready
         timers = self._timers
         self.running_thread = threading.get_ident()
@@ -111,7 +114,7 @@ class Timeline:
             while True:
                 while timers and timers[0][0] <= self.seconds:
                     ready.append(heapq.heappop(timers)[2])
-                if not ready:
+                if not ready or is_paused():
                     return
                 handle = ready.popleft()
                 if not handle.is_cancelled:
