@@ -132,6 +132,7 @@ class RaftNode(NodeContextManager):
         )
         self._machine_calls: dict[str | float | None, Any] = {}  # by read level or timeout
         self.engine = Engine(self, self.settings)
+        self.engine.calls.report_early_calls_to(self._remind_of_start)
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
         self._sender = ProgramSender(self)

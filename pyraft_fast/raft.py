@@ -41,6 +41,7 @@ from pyraft_fast._node.command_line import (  # noqa: F401  # the unused names w
     settings_of,
 )
 from pyraft_fast._node.deferred import DeferredNode
+from pyraft_fast._node.forgotten_variable import advice_on_variable
 from pyraft_fast._node.log_format import LineFormatter, configure_logging  # noqa: F401  # released
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import locked_if_free
@@ -125,7 +126,8 @@ def make_default_node(
             description="A node of a replicated Redis-like store.",
         )
     if variable is None:
-        args = parse_default_args(parser, argv)
+        with advice_on_variable(argv):
+            args = parse_default_args(parser, argv)
         if argv == sys.argv[1:]:
             launch_if_grouped(parser, args)
         return node_of(args, machines, leader_tasks, handlers)

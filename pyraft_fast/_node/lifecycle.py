@@ -29,7 +29,7 @@ from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
-from pyraft_fast._node.never_started import cancel_reminder
+from pyraft_fast._node.never_started import NEVER_STARTED, cancel_reminder
 from pyraft_fast._output.development import check_dev_folder, is_under_dev, report_sources
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.cluster.roles import LETTERS
@@ -82,6 +82,7 @@ class _Run:
 
     modules: list[str]  # the program's modules that have made and started the node
     is_requested: bool = False  # the program has asked for a start
+    is_reminded: bool = False  # we have warned of a call before that
     sharing: SharedNode | None = None  # None unless the node is shared
     # This is set when the start is over, even if it has failed.
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)
@@ -247,6 +248,16 @@ class Lifecycle(DataView):
         if caller := importing.calling_module():
             modules.append(caller)
         run.modules = [*dict.fromkeys(modules)]
+
+    def _remind_of_start(self) -> None:
+        """Warn once that a call has failed because nobody has started this node.
+
+        A web application turns that error into a 503, so it would look like an outage.
+        """
+        run = self._this_run
+        if not run.is_requested and not run.is_reminded:
+            run.is_reminded = True
+            self.log_warn(NEVER_STARTED)
 
     def _is_left_to_server(self) -> bool:
         """Whether this is a shared node that this program will not start.

@@ -10,8 +10,16 @@ from __future__ import annotations
 import atexit
 import os
 import sys
+from typing import Final
 
 from pyraft_fast._server.process.exits import print_error
+
+# The warning for a program that calls such a node.
+NEVER_STARTED: Final = (
+    "this node was never started, so calls to it fail. With FastAPI, write "
+    "FastAPI(lifespan=node.lifespan), or put `async with node.lifespan(app):` into your own "
+    "lifespan. Elsewhere call node.start() first, or use a Client if another program runs the node"
+)
 
 
 def expect_start() -> None:

@@ -76,6 +76,7 @@ class EngineCalls:
         self._host = host
         self._thread = thread
         self.remote: Callable[[], RemoteEngine | None] | None = None  # see `redirect`
+        self._on_early_call: Callable[[], None] = lambda: None
         self._calls: deque[Call] = deque()
         self._calls_queued = False  # `_dispatch_calls` is scheduled
         # The last service that has caught up and built its machines' indexes. `catch_up` waits for
@@ -85,6 +86,10 @@ class EngineCalls:
     def redirect(self, remote: Callable[[], RemoteEngine | None] | None) -> None:
         """Ask `remote` where each call should go. With None, all calls run in this process."""
         self.remote = remote
+
+    def report_early_calls_to(self, on_early_call: Callable[[], None]) -> None:
+        """Call `on_early_call` whenever a call fails because the node has never run here."""
+        self._on_early_call = on_early_call
 
     def elsewhere(self) -> RemoteEngine | None:
         """Return the node in another process that gets our calls, or None if they run here."""
@@ -292,6 +297,8 @@ class EngineCalls:
                 call = self._calls.popleft()
             except IndexError:
                 return
+            if not self._thread.has_run:
+                self._on_early_call()
             call.finish(TryAgain(NOT_RUNNING if self._thread.has_run else NOT_STARTED))
 
     def in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
@@ -326,6 +333,8 @@ class EngineCalls:
     def catch_up_here(self) -> Future:
         """`catch_up` in this process, even if `remote` is set."""
         future = Future(("catch up",))
+        if self._thread.loop is None and not self._thread.has_run:
+            self._on_early_call()
 
         def has_read(service: NodeService, reading: Future) -> None:
             # The data are current now, or `reading` has an error. But the first calls could still
