@@ -84,6 +84,21 @@ def check_finished(result: object) -> None:
         raise TypeError(f"{result.__name__} must finish before it returns: make it a plain method")
 
 
+def explain_missing_timers(error: BaseException) -> None:
+    """Add the fix to Python's error for `self.timers` in a machine that declares no such field.
+
+    `Machine.__getattr__` could raise a better error, but would slow down every other attribute.
+    """
+    is_missing = isinstance(error, AttributeError) and error.name == "timers"
+    machine = getattr(error, "obj", None) if is_missing else None
+    if isinstance(machine, Machine):
+        name = type(machine).__name__
+        error.args = (
+            f"{name!r} object has no attribute 'timers', because a machine must declare its "
+            f"timers: add the field `timers: Timers` to {name}, and import Timers from pyraft_fast",
+        )
+
+
 def warn_of_missing_version(machine_class: type[Machine]) -> None:
     """Warn if a subclass of a versioned machine states no version, since none is inherited."""
     if machine_class.machine_version:

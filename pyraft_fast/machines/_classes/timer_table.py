@@ -72,23 +72,44 @@ class TimerTable(StoredDict):
 
     # For the machine's writes
 
-    def after(self, seconds: float | timedelta, *, key: Any = None) -> Any:
-        """Return a proxy on which calling a write schedules it, to run after this delay."""
+    def after(self, seconds: float | timedelta, *extra: Any, key: Any = None, **named: Any) -> Any:
+        """Return a proxy on which calling a write schedules it, to run after this delay.
+
+        Other schedulers take the function as an argument, so we accept more only to explain that.
+        """
+        if extra or named:
+            raise TypeError(self._usage("after", "seconds", [seconds, *extra, *named.values()]))
         try:
             delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
         except TypeError:
+            if callable(seconds):
+                raise TypeError(self._usage("after", "seconds", [seconds])) from None
             given = type(seconds).__name__
             needs = f"{self.store_name}.after needs seconds or a timedelta, not {given}"
             raise TypeError(f"{needs}; for a time, use at") from None
         return LaterCalls(partial(self._setter, self._now + delay, self._clock, key))
 
-    def at(self, time: datetime, *, key: Any = None) -> Any:
+    def at(self, time: datetime, *extra: Any, key: Any = None, **named: Any) -> Any:
         """Return a proxy on which calling a write schedules it, to run at this time."""
+        if extra or named:
+            raise TypeError(self._usage("at", "time", [time, *extra, *named.values()]))
+        if callable(time):
+            raise CommandError(self._usage("at", "time", [time]))
         if not isinstance(time, datetime) or time.utcoffset() is None:
             raise CommandError(
                 f"{self.store_name}.at needs a datetime with a time zone, not {time!r}"
             )
         return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), "", key))
+
+    def _usage(self, method: str, when: str, given: list[Any]) -> str:
+        """Show how to call `after` or `at`, with the write that is among the `given` arguments."""
+        names = (value if type(value) is str else getattr(value, "__name__", "") for value in given)
+        write = next((name for name in names if name in self.calls.writes), "your_write")
+        field = self.store_name.partition(".")[2]
+        return (
+            f"{self.store_name}.{method} takes only the {when} and key=, and the write is called "
+            f"on its result: self.{field}.{method}({when}).{write}(...)"
+        )
 
     def cancel(self, key: Any) -> bool:
         """Remove a timer, and return whether there was one."""

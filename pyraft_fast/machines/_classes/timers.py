@@ -11,7 +11,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from pyraft_fast._output.loggers import get_logger
 
@@ -58,6 +58,11 @@ class Timers(Mapping[Any, Timer], Generic[M]):
 
     __slots__ = ()
 
+    def __new__(cls, *args: Any, **kwargs: Any) -> Timers[M]:
+        if cls is Timers:
+            raise TypeError("a node makes a machine's timers itself: write only `timers: Timers`")
+        return super().__new__(cls)
+
     @abstractmethod
     def after(self, seconds: float | timedelta, *, key: Any = None) -> M:
         """Return a proxy. Call a write on it to schedule that write after this delay."""
@@ -96,6 +101,10 @@ class LaterCalls:
             set_timer(*args, **kwargs)
 
         return call
+
+    def __call__(self, *args: Any, **kwargs: Any) -> NoReturn:
+        self.__is_used = True
+        raise TypeError("a timer's write is called by its name, as in timers.after(5).release(id)")
 
     def __del__(self) -> None:
         if not self.__is_used:

@@ -30,6 +30,7 @@ from pyraft_fast._store.copies import Unshared, copied
 from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
+from pyraft_fast.machines._classes.mistakes import explain_missing_timers
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.orm import close_broken_connections
 from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
@@ -179,12 +180,13 @@ class CommandRun:
             if method_loop is not loop:
                 set_loop(method_loop)
             value = context.new().run(self._call_in_context, words)
-        except BaseException:
+        except BaseException as error:
             close_broken_connections()
 
             # Restore any attributes that the method has replaced, but report its own error. Old
             # logs were written without this repair, and must replay in the same way.
             if self.transaction.rules.computes_writes:
+                explain_missing_timers(error)
                 with suppress(CommandError):
                     self._check_bindings(self.bindings)
             raise

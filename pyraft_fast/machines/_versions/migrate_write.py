@@ -23,7 +23,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._store.computed import Interrupted
 from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.machine import NothingYet
-from pyraft_fast.machines._classes.mistakes import check_finished
+from pyraft_fast.machines._classes.mistakes import check_finished, explain_missing_timers
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.attributes import bindings_of, refuse_rebound
 from pyraft_fast.machines._state.containers import PausedTtlTable
@@ -218,4 +218,5 @@ def reporting_errors() -> Iterator[None]:
     except NothingYet:
         raise CommandError("`migrate` cannot wait: take out its `self.wait`") from None
     except BaseException as error:  # SystemExit too
+        explain_missing_timers(error)
         raise CommandError(f"`migrate` raised {type(error).__name__}: {text_of(error)}") from error
