@@ -120,6 +120,13 @@ class Duplicate(CommandError):
     key: Any = None  # of the item that has these fields already
 
 
+class InvalidCursor(CommandError):
+    """A page's cursor, or a position in a machine's changes, is malformed or does not fit.
+
+    Such texts usually come from a request, so a web application answers this with 400.
+    """
+
+
 class BadPayload(CommandError):
     """A value in Redis' serialization format is damaged, or is not in that format."""
 

@@ -9,9 +9,18 @@ import re
 from typing import Final
 
 from pyraft_fast._base.limits import SLOTS
-from pyraft_fast.errors import CommandError, Moved, RaftException, ReplyError, StartError, TryAgain
+from pyraft_fast.errors import (
+    CommandError,
+    InvalidCursor,
+    Moved,
+    RaftException,
+    ReplyError,
+    StartError,
+    TryAgain,
+)
 
 _UNKNOWN_COMMAND: Final = re.compile(r"ERR (unknown command '([^']*)'.*)")
+_INVALID_CURSOR: Final = re.compile(r"ERR (?!handler )(.* is not a cursor of this index)")
 
 
 class UnknownCommand(CommandError):
@@ -52,6 +61,8 @@ def read_refusal(reply: ReplyError) -> RaftException | None:
     line = str(reply)
     if line in _BY_LINE:
         return _BY_LINE[line]()
+    if cursor := _INVALID_CURSOR.fullmatch(line):
+        return InvalidCursor(cursor[1])
     unknown = _UNKNOWN_COMMAND.fullmatch(line)
     return None if unknown is None else UnknownCommand(unknown[1], unknown[2])
 

@@ -21,7 +21,6 @@ import msgspec
 from msgspec import inspect as type_info
 
 from pyraft_fast._native._index import SortedEntries, fields_key, follow, prefixes, sort_key
-from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._indexes.columns import ORDERED, Column
 from pyraft_fast.machines._indexes.layers import TOP, Layer, all_between, take
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar, TupleCodec
@@ -32,10 +31,6 @@ NONE: Final = sort_key(None)
 BY_KEY: Final = ("@key",)  # the fields of an index without columns, in which only the keys count
 # A cursor names the class of each value, and may name only these.
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
-
-
-class InvalidCursor(CommandError):
-    """A page was asked for with a cursor that is malformed, or does not fit the index."""
 
 
 class Gap(NamedTuple):
@@ -238,6 +233,9 @@ def read_cursor(cursor: str) -> list[Any]:
     try:
         # Restore the padding that `write_cursor` has stripped. Too much of it does no harm.
         parts = json.loads(base64.urlsafe_b64decode(cursor + "=="))
-        return [msgspec.convert(data, CURSOR_TYPES[name]) for name, data in parts]
+        values: list[Any] = [msgspec.convert(data, CURSOR_TYPES[name]) for name, data in parts]
     except (KeyError, RecursionError, msgspec.ValidationError):
         raise ValueError(cursor) from None
+    if not values or type(values[-1]) is not str:  # the item's name
+        raise ValueError(cursor)
+    return values

@@ -18,9 +18,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, InvalidCursor
 from pyraft_fast.machines._indexes.entries import (
-    InvalidCursor,
     count_equal,
     fields_of_bound,
     read_cursor,
@@ -336,7 +335,7 @@ class Query:
         if after:
             try:
                 self._start_after(read_cursor(after), reverse)
-            except (TypeError, ValueError, ArithmeticError):
+            except (TypeError, ValueError, ArithmeticError, RecursionError):
                 raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
 
         scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
