@@ -123,7 +123,7 @@ def test_the_commands_on_the_pages_work_as_typed(
 
 def test_the_tutorials_bookings_are_exported_to_sql(tmp_path: Path) -> None:
     shutil.copy(ROOT / "examples/tutorial/seats.py", tmp_path)
-    (export,) = blocks("backup.md", "python")
+    _, export = blocks("backup.md", "python")
     (tmp_path / "export.py").write_text(export)
     (session,) = [text for text in blocks("backup.md", "console") if "export.py" in text]
     seats = runpy.run_path(str(tmp_path / "seats.py"))["Seats"]
@@ -136,6 +136,22 @@ def test_the_tutorials_bookings_are_exported_to_sql(tmp_path: Path) -> None:
         words = [sys.executable, "export.py"]
         printed = subprocess.check_output(words, cwd=tmp_path, env=ENVIRONMENT, text=True)
         assert session == f"$ python3 export.py\n{printed}"
+
+
+def test_lost_bookings_are_copied_back_and_later_ones_stay(tmp_path: Path) -> None:
+    shutil.copy(ROOT / "examples/tutorial/seats.py", tmp_path)
+    copy_back, _ = blocks("backup.md", "python")
+    seats = runpy.run_path(str(tmp_path / "seats.py"))["Seats"]
+    with RaftNode("1", f"{LOOPBACK}:0", folder=tmp_path / "n1", machines=[seats]) as node:
+        node.sync[seats].book("a1", "ann")
+        node.sync[seats].book("a2", "ann")
+    run("restore", "n1", "-i", "1", "--dir", "new", cwd=tmp_path)
+
+    with RaftNode("1", f"{LOOPBACK}:0", folder=tmp_path / "live", machines=[seats]) as node:
+        node.sync[seats].book("a2", "bob")
+        (tmp_path / "copy_back.py").write_text(copy_back.replace("127.0.0.1:5010", node.addr))
+        subprocess.check_call([sys.executable, "copy_back.py"], cwd=tmp_path, env=ENVIRONMENT)
+        assert [node.sync[seats].owner(seat) for seat in ("a1", "a2")] == ["ann", "bob"]
 
 
 def end_all(running: list[subprocess.Popen[bytes]]) -> None:

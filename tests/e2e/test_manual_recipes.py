@@ -13,7 +13,6 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from pyraft_fast import Index, Machine, RaftNode, Table, read, write
-from pyraft_fast.client import Client
 from pyraft_fast.errors import NoAnswer
 from pyraft_fast.ready import Changed, Config, Queue
 from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, connect, eventually, free_port
@@ -141,17 +140,13 @@ def test_a_second_get_receives_the_job(node: RaftNode) -> None:
     assert call.get(WAIT_SECONDS).body == "ann"
 
 
-def test_data_are_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Path) -> None:
-    node.sync[Seats].book("a1", "ann")
+def test_a_key_is_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Path) -> None:
     node.call("set", "colour", "red")
     assert command("backup", node.addr, tmp_path / "b")[0] == 0
-    node.sync[Seats].book("a1", "bob")
     node.call("flushall")
     assert command("restore", tmp_path / "b", "-i", 1, "--dir", tmp_path / "new")[0] == 0
 
     with new_node(tmp_path / "new") as restored:
-        with Client(node.addr) as live, Client(restored.addr) as old:
-            exec(recipe("backup.md", "live[Seats]"), {"live": live, "old": old, "Seats": Seats})
         with connect(node.port) as live, connect(restored.port, decode_responses=False) as old:
             exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
-    assert (node.sync[Seats].owner("a1"), node.call("get", "colour")) == ("ann", "red")
+    assert node.call("get", "colour") == "red"

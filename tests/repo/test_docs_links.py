@@ -65,10 +65,8 @@ def missing_paths(page: Path) -> list[str]:
 
 
 def test_links_and_source_paths_exist() -> None:
-    found = {
-        str(page.relative_to(ROOT)): broken_links(page) + missing_paths(page) for page in PAGES
-    }
-    assert not {name: wrong for name, wrong in found.items() if wrong}
+    found = {page: broken_links(page) + missing_paths(page) for page in PAGES}
+    assert not {page: wrong for page, wrong in found.items() if wrong}
 
 
 def test_the_contents_link_to_every_page() -> None:

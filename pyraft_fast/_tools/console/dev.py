@@ -134,7 +134,8 @@ def _parser() -> FlagParser:
         "--port",
         type=int,
         default=5010,
-        help=f"the first node's port; the others follow in steps of {PORT_STEP} (default: 5010)",
+        help=f"the first node's port; the others follow in steps of {PORT_STEP}, and the status "
+        "pages move with them (default: 5010)",
     )
     parser.add_argument(
         "--dir", metavar="FOLDER", help="keep the data here (default: a temporary folder)"

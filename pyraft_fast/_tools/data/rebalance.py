@@ -38,6 +38,9 @@ POLL_SECONDS: Final = 0.1
 DESCRIPTION: Final = """\
 Move slots until every group has the same number. The cluster keeps serving. If this command is
 interrupted, the current move still finishes; run it again for the rest.
+
+To move particular slots, send CLUSTER MIGRATESLOTS SLOTSRANGE FIRST LAST NODE ID to their group.
+CLUSTER CANCELSLOTMIGRATIONS cancels the moves that are still copying.
 """
 
 
