@@ -12,7 +12,7 @@ from pyraft_fast._server.groups.agent import Agent
 from pyraft_fast._server.groups.edits import EditRecorder
 from pyraft_fast._server.groups.moves import Moves
 from pyraft_fast._server.groups.router import DirtyKeys, Router
-from pyraft_fast._server.process.groups import GroupNode
+from pyraft_fast._server.process.service import NodeService
 from tests.sim.groups import GroupPair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
@@ -42,7 +42,7 @@ BUGS = {
     "the source thaws by itself": (Moves, "do_settle", never_taken),
     "a write that cannot be packed fails": (EditRecorder, "record", EditRecorder._add_write),
     "a lone voter gets slots": (Agent, "_check_voters", lambda *_: None),
-    "only flags keep machines in group 0": (GroupNode, "_retire_machines", lambda _: None),
+    "only flags keep machines in group 0": (NodeService, "retire_machines", lambda _: None),
 }
 
 

@@ -218,6 +218,9 @@ class Front:
         """Undo `mark_cut_off`."""
         self.is_cut_off = False
 
+    def begin_parting(self) -> None:
+        self.is_parting = True
+
     def is_stopping(self) -> bool:
         """Whether the node shuts down. After a removal, the gate has another error."""
         return isinstance(self.gate.closed, TryAgain)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.engine_calls import EngineCalls
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.process.shutdown import needs_last_snapshot
 from pyraft_fast._server.snapshots.backups import STUCK_SECONDS_MAX
 from pyraft_fast.future import Future
 
@@ -51,7 +50,7 @@ class OperatorRequests:
         future = Future(("snapshot",))
 
         def save(service: NodeService) -> None:
-            if needs_last_snapshot(service.replica):
+            if service.replica.log.needs_last_snapshot():
                 service.saving.want(future, None)
             else:
                 future.set(None)

@@ -16,11 +16,9 @@ group 1 with nothing but `-e` gives up its machines when it applies the group's 
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.table import unknown_command
-from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients.connections.connection import connections_of
 from pyraft_fast._server.clients.features import subscriptions
@@ -40,45 +38,51 @@ from pyraft_fast._server.groups.interface import (
     TopologyView,
     group_logs,
 )
-from pyraft_fast._server.host import Host
-from pyraft_fast._server.machine_writes.timers import TimerDriver
 from pyraft_fast._server.process.restored_machines import TASK_LOCK
+from pyraft_fast._server.replica.agreement import AgreementSubsystem
+from pyraft_fast._server.replica.cluster import ClusterSubsystem
+from pyraft_fast._server.replica.log import LogSubsystem
+from pyraft_fast._server.replica.memory import MemorySubsystem
 from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.replica import Replica
+from pyraft_fast._server.replica.subsystem import Context
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import ConfigError, RaftException, TryAgain
+from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.future import Future
 
 
-class GroupHost(Protocol):
+class GroupOwner(Protocol):
     """The parts of `NodeService` that are used here."""
 
-    host: Host
-    settings: Settings
-    loop: asyncio.AbstractEventLoop
-    replica: Replica
-    front: Front
-    readiness: Readiness
-    timers: TimerDriver
-    waits: Waits
-    status: dict[str, Any]
-
+    @property
+    def status(self) -> dict[str, Any]: ...
     def propose(self, words: Words) -> Future: ...
+    def retire_machines(self) -> None: ...
 
 
 class GroupNode(LocalNode):
     """This node's group, as the code for several groups sees it. Loop thread only."""
 
-    def __init__(self, service: GroupHost) -> None:
-        replica = self._replica = service.replica
-        host = cast(NodeParts, service.host)
-        super().__init__(
-            host, service.settings, service.loop, replica.agreement.dispatch_table.router
-        )
+    def __init__(
+        self,
+        context: Context,
+        agreement: AgreementSubsystem,
+        log: LogSubsystem,
+        cluster: ClusterSubsystem,
+        memory: MemorySubsystem,
+        readiness: Readiness,
+        front: Front,
+        waits: Waits,
+        owner: GroupOwner,
+    ) -> None:
+        host = cast(NodeParts, context.host)
+        super().__init__(host, context.settings, context.loop, agreement.dispatch_table.router)
         self.agent: Agent | None = None
-        self._service, self._gate, self._link = service, replica.paths.reader.gate, replica.link
-        self._availability, self._state = replica.cluster.availability, replica.state
+        self._link, self._state = context.link, context.state
+        self._agreement, self._log, self._limit = agreement, log, memory.limit
+        self._roles, self._availability = cluster.roles, cluster.availability
+        self._readiness, self._owner = readiness, owner
+        self._front, self._gate, self._waits = front, front.gate, waits
         # Whether `_changed` has seen this group join, and has seen it be a group at all. They make
         # sure that we check the early clients once, and announce the change once.
         self._has_joined = self._is_grouped = False
@@ -87,7 +91,7 @@ class GroupNode(LocalNode):
 
         if self.settings.group_number is not None:
             self._begin()
-        elif left_out := sorted(log.parent.name for log in group_logs(self.settings.folder)):
+        elif left_out := sorted(path.parent.name for path in group_logs(self.settings.folder)):
             self.host.log_warn(
                 f"{', '.join(dict.fromkeys(left_out))} in {self.settings.folder} will not run, "
                 "because --groups is missing; add it, or delete the folders of removed groups"
@@ -98,11 +102,11 @@ class GroupNode(LocalNode):
         agent = self.agent = Agent(self)
         self.router.commands = GroupCommands(agent).table()
         self._gate.router = self.router
-        self._service.front.limits.set_grouped(True, self.settings)
+        self._front.limits.set_grouped(True, self.settings)
         # Published messages must reach the other groups. So must an element that was popped for a
         # client that has left, if its slot has moved before we can put it back.
         self.host.store.channels.forward = agent.forwarder.publish
-        self._service.waits.put_back_elsewhere = agent.forwarder.put_back
+        self._waits.put_back_elsewhere = agent.forwarder.put_back
 
     def _end(self, agent: Agent) -> None:
         """Undo `_begin` after CLUSTER UNGROUP, unless this node's own flags ask for a group."""
@@ -115,19 +119,9 @@ class GroupNode(LocalNode):
             self._gate.router = self.router
             return
         agent.stop()
-        self._service.front.limits.set_grouped(False, self.settings)
+        self._front.limits.set_grouped(False, self.settings)
         self.agent, self.router.commands = None, {}
-        self.host.store.channels.forward = self._service.waits.put_back_elsewhere = None
-
-    def _retire_machines(self) -> None:
-        """Become what `--group` would have made this node, since only group 0 runs machines."""
-        self._replica.agreement.versions.announcer.retire_machines()
-        self._service.timers.retire()
-        # The program may have called a machine already. Such calls wait until the node has caught
-        # up, so none has run yet.
-        error = TryAgain("this node has just learned its group; the command was not executed")
-        self._replica.refuse_unsent(error)
-        self._service.waits.end_all(error)  # or blocking calls would be tried again
+        self.host.store.channels.forward = self._waits.put_back_elsewhere = None
 
     def stranded_machines(self) -> list[str]:
         """The machines that have data in this group, although only group 0 runs machines.
@@ -164,7 +158,7 @@ class GroupNode(LocalNode):
 
     def _changed(self) -> None:
         """Tell this node's clients what a change of the group's state means for them."""
-        state, front = self.router.state, self._service.front
+        state, front = self.router.state, self._front
         if state is None:  # this is a plain cluster
             if self.agent is not None:
                 self._end(self.agent)
@@ -174,7 +168,7 @@ class GroupNode(LocalNode):
         if not self._is_grouped and state.number == FIRST and self._availability.is_current:
             self._announce()
         if not self._is_grouped and state.number != FIRST and not self.settings.group_number:
-            self._retire_machines()
+            self._owner.retire_machines()
         self._is_grouped = True
         if self.agent is None:  # this node's flags have said nothing of groups
             try:
@@ -208,7 +202,7 @@ class GroupNode(LocalNode):
 
     def _check_early_clients(self) -> None:
         """Clients that came before the group had the cluster's users must authenticate."""
-        for client in connections_of(self._service.front).values():
+        for client in connections_of(self._front).values():
             # Skip `provisional` logins, which were made before this node had caught up.
             # `Permissions.review` checks those once it has.
             if client.caller.provisional is None:
@@ -217,7 +211,7 @@ class GroupNode(LocalNode):
 
     def _send_away(self) -> None:
         """Redirect the clients that wait or listen in slots which have left."""
-        router, waits = self.router, self._service.waits
+        router, waits = self.router, self._waits
         for waiter in list(waits.waiters):
             slot = router.slot_of_call(waiter.command, waiter.cmd)
             # The statuses from ARRIVING on mean that another group has the slot. A command without
@@ -228,7 +222,7 @@ class GroupNode(LocalNode):
 
     def share(self, words: Words) -> Future:
         """Change users or settings: in all groups, if there are several."""
-        return self.agent.change(words) if self.agent else self._service.propose(words)
+        return self.agent.change(words) if self.agent else self._owner.propose(words)
 
     def figures(self) -> dict[str, object]:
         if self.agent is None or self.router.is_joining:
@@ -249,42 +243,41 @@ class GroupNode(LocalNode):
 
     @property
     def is_current(self) -> bool:
-        replica = self._replica
         return (
             self._availability.is_current
-            and replica.role.serving
+            and self._roles.current.serving
             and self._gate.unavailable() is None
         )
 
     @property
     def leader(self) -> str:
-        return self._replica.role.leader_nid
+        return self._roles.current.leader_nid
 
     def used_bytes(self) -> int:
-        return int(self._replica.memory.limit.info()["used_memory"])
+        return int(self._limit.info()["used_memory"])
 
     def members(self) -> list[dict[str, Any]]:
-        peers = {peer.get("nid"): peer for peer in self._service.status.get("peers", [])}
-        members = self._replica.log.applier.members.members
+        peers = {peer.get("nid"): peer for peer in self._owner.status.get("peers", [])}
+        members = self._log.applier.members.members
         return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
 
     def why_not_ready(self) -> str:
-        return self._service.readiness.why_not()
+        return self._readiness.why_not()
 
     def propose(self, words: Words) -> Future:
-        return self._service.propose(words)
+        return self._owner.propose(words)
 
     def write(self, words: Words, target: int) -> Future:
         """Propose a write on behalf of a command that the gate has admitted before."""
-        command = self._replica.agreement.dispatch_table.find_at(target, words[0])
+        command = self._agreement.dispatch_table.find_at(target, words[0])
         if command is None or not command.write:
             raise unknown_command(words)
         call = Call(words, target, Future(words))
-        self._service.front.calls.resume(call, command)
+        self._front.calls.resume(call, command)
         return call.future
 
     def catch_up(self) -> Future:
-        return self._replica.paths.reader.catch_up()
+        return self._front.reader.catch_up()
 
     def transfer(self, nid: str) -> Future:
         done = Future(("transfer",))
@@ -292,7 +285,7 @@ class GroupNode(LocalNode):
         return done
 
     def want_level(self, level: int) -> None:
-        self._replica.agreement.versions.negotiator.want(level)
+        self._agreement.versions.negotiator.want(level)
 
     def resume_clients(self) -> None:
-        self._service.front.resume()
+        self._front.resume()

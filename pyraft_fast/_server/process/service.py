@@ -56,7 +56,14 @@ from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
+from pyraft_fast.errors import (
+    ClusterDown,
+    ConfigError,
+    RaftException,
+    TryAgain,
+    Uncertain,
+    is_fatal,
+)
 from pyraft_fast.future import Future
 
 QUIET_LOAD_SECONDS: Final = 0.5  # clients of a node that loads for longer get LOADING
@@ -161,7 +168,17 @@ class NodeService:
         self._permissions = Permissions(
             front, self.startup_access, replica.log.applier, refuse_stranger=stranger
         )
-        self.grouping = GroupNode(self)  # for keys that are sharded over several Raft groups
+        self.grouping = GroupNode(
+            replica.context,
+            replica.agreement,
+            replica.log,
+            replica.cluster,
+            replica.memory,
+            self.readiness,
+            front,
+            self.waits,
+            owner=self,
+        )
 
         # Handlers reach the clients and the log through these hooks on the store.
         store = host.store
@@ -184,7 +201,6 @@ class NodeService:
         self.leader_known_at: float | None = None  # when we last knew a leader
         self.stopped = Future(("stop",))
         self.is_cluster_stopping = False
-        self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
         self._worker_port: ProcessPort | None = None
         self._stop: ShutdownSequence | None = None
@@ -337,7 +353,7 @@ class NodeService:
         replica = self.replica
         out = "this node was removed from the cluster"
         # Apply the committed entries that are still in the ring. The removal may be among them.
-        replica.turn.apply_remaining()
+        replica.apply_remaining()
         is_applied = replica.log.applier.incarnation in replica.log.applier.members.removed
 
         self._is_removed = not self._is_removed
@@ -440,6 +456,16 @@ class NodeService:
             return None
         return self.grouping.share([shared_settings.SHARE, values])
 
+    def retire_machines(self) -> None:
+        """Become what `--group` would have made this node, since only group 0 runs machines."""
+        self.replica.agreement.versions.announcer.retire_machines()
+        self.timers.retire()
+        # The program may have called a machine already. Such calls wait until the node has caught
+        # up, so none has run yet.
+        error = TryAgain("this node has just learned its group; the command was not executed")
+        self.replica.refuse_unsent(error)
+        self.waits.end_all(error)  # or blocking calls would be tried again
+
     # Every second
 
     def refresh_status(self) -> None:
@@ -484,5 +510,36 @@ class NodeService:
             self.state.begin_stop()
             self.startup_access.save()
             self.is_cluster_stopping = self.is_cluster_stopping or is_stopping_all()
-            self._stop = ShutdownSequence(self, self.ports)
+            self._stop = ShutdownSequence(
+                self.replica.context,
+                self.replica,
+                self.replica.log,
+                self.front,
+                self.ports,
+                self.grouping,
+                lambda: self.is_cluster_stopping,
+                self.stopped,
+            )
+            self._refuse_new_commands()
             self._stop.begin(seconds)
+
+    def _refuse_new_commands(self) -> None:
+        if self.ports is not None:
+            self.ports.stop_accepting()
+        self.link.restarts.cancel()  # a pending restart of a crashed consensus process
+        self.waits.end_all(refusal())
+
+        # A node that was removed from the cluster keeps refusing with the error that says so.
+        if self.front.gate.closed is None:
+            self.front.gate.close(refusal())
+
+        # Stop other threads from proposing writes directly. Then retry the commands that were
+        # waiting, so that they meet the closed gate and get their refusal.
+        self.front.proposer.reclaim()
+        self.front.calls.retry()
+        self.front.resume()
+        self.readiness.report()  # tells the other nodes that this one is no longer ready
+
+    @property
+    def writes_last_snapshot(self) -> bool:
+        return self._stop is not None and self._stop.writes_last_snapshot

@@ -107,3 +107,11 @@ class ClusterSubsystem(Subsystem):
 
     def reset_stats(self) -> None:
         self.events.callbacks.reset_stats()
+
+    def retire(self) -> None:
+        # Consensus can report no more roles, so we clear the role ourselves. That skips the
+        # usual callbacks, such as `on_candidate`, but a leader's program must hear of the loss.
+        before = self.roles.current
+        self.roles.retire()
+        if before.role == "leader":
+            self.events.callbacks.notify("on_leader_lost")

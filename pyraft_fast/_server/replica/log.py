@@ -61,6 +61,7 @@ class LogSubsystem(Subsystem):
         self._settings = context.settings
         self._state = state
         self._checks = checks
+        self._stall = agreement.stall
 
         results = ResultApplier(
             host.store,
@@ -106,6 +107,13 @@ class LogSubsystem(Subsystem):
     def runs_replicated(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""
         return self.applier.applying and not self.applier.position & PIGGYBACKED
+
+    def needs_last_snapshot(self) -> bool:
+        """Whether a replay of the log would need the program, and a snapshot can prevent that.
+
+        The node may be stopping for an upgrade, after which its handlers could do something else.
+        """
+        return self.saving.replay_needs_program and self._state.is_whole() and not self._stall
 
     def clear(self) -> None:
         """Drop all data, because only the log and snapshots define them."""

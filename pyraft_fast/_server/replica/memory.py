@@ -42,5 +42,8 @@ class MemorySubsystem(Subsystem):
     def settings_changed(self) -> None:
         self.limit.check()
 
+    def begin_leaving(self) -> None:
+        self.expiry.lead(False)
+
     def stop(self) -> None:
         self.limit.stop()

@@ -76,6 +76,9 @@ class PathSubsystem(Subsystem):
         self.proposer.refused.reset()
         self.proposer.flow.commits.reset()
 
+    def is_awaited(self) -> bool:
+        return self.proposer.is_awaited or not self.read_queue.idle or bool(self.reader.postponed)
+
     def refuse_unsent(self, error: RaftException) -> None:
         """Answer every read, and every write that has not left this node, with `error`."""
         self.proposer.refuse_unsent(error)

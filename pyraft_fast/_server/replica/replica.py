@@ -11,7 +11,7 @@ A replica's life
    over many turns, and calls `load_ended`. It does the same for a later one from another node.
 4. `_follow_log` asks for the entries after that. The first time, it lets clients connect.
 5. If consensus dies, `_ended` keeps the data and restarts it, which leads to step 2.
-6. To stop, the owner calls `refuse_unsent`, and then `drop_consensus`.
+6. To stop, the owner calls `begin_leaving`, and then `retire`.
 """
 
 from __future__ import annotations
@@ -190,6 +190,31 @@ class Replica:
         """Fail all commands with `error`, except for the writes that have left this node."""
         self.paths.refuse_unsent(error)
         self._owner.resume()  # sends the commands that are held at the gate through it again
+
+    def refuse_rest(self, error: RaftException) -> None:
+        """Refuse unsent commands, and then any that were waiting behind them.
+
+        No client may still wait for a sent write. Its replies would be out of order, and the loop
+        below would never end, since such a write cannot be refused.
+        """
+        is_awaited = True
+        while is_awaited:
+            self.refuse_unsent(error)
+            self.flush_replies()
+            is_awaited = self.paths.is_awaited()  # a refusal lets the next pipelined commands in
+
+    def begin_leaving(self) -> None:
+        for subsystem in self._subsystems:
+            subsystem.begin_leaving()
+
+    def apply_remaining(self) -> None:
+        self.turn.apply_remaining()
+
+    def retire(self, error: RaftException) -> None:
+        self.drop_consensus()  # answers the sent writes with UNCERTAIN
+        self.refuse_rest(error)
+        self.checks.monitor.stop()  # drops replies that wait for other nodes to confirm our data
+        self.cluster.retire()
 
     def drop_consensus(self) -> None:
         """Kill consensus, and fail everything that depends on it."""

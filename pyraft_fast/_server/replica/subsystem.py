@@ -78,5 +78,8 @@ class Subsystem:
     def reset_stats(self) -> None:
         """Zero the counters."""
 
+    def begin_leaving(self) -> None:
+        """The node is stopping, and about to disconnect from the others."""
+
     def stop(self) -> None:
         """Cancel timers and close files, because consensus is about to be killed."""
