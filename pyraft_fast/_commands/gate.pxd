@@ -35,6 +35,9 @@ cdef class Caller:
     cdef public double deadline
     cdef public double waits_since
 
+    cdef begin_queueing(self)
+    cdef end_queueing(self)
+
 
 cdef class Gate:
     cdef public object clock

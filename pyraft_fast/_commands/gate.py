@@ -93,7 +93,9 @@ def signature_of(spec: CommandSpec) -> Signature:
 class Caller:
     """The properties of a sender that the gate checks. The defaults describe the program itself."""
 
-    def __init__(self, wait_seconds: float = 0.0, is_nested: bool = False) -> None:
+    def __init__(
+        self, wait_seconds: float = 0.0, is_nested: bool = False, is_resuming: bool = False
+    ) -> None:
         self.wait_seconds = wait_seconds  # how long a command waits for the data to load
         self.is_nested = is_nested  # a script or handler, whose own command is already running
         self.is_client = False
@@ -102,10 +104,19 @@ class Caller:
         self.is_authenticated = True
         self.is_restricted = False  # then `denial` is asked
         self.is_queueing = False  # the caller is between MULTI and EXEC
-        self.is_resuming = False  # its command was admitted before, and has waited for a key
+        self.is_resuming = is_resuming  # its command was admitted before, and has waited for a key
         self.reads_locally = False  # its read level needs no other node
         self.deadline = 0.0  # when the current wait ends; the caller resets this for each request
         self.waits_since = 0.0
+
+    def begin_queueing(self) -> None:
+        self.is_queueing = True
+
+    def end_queueing(self) -> None:
+        self.is_queueing = False
+
+    def read_level_changed(self, is_local: bool) -> None:
+        self.reads_locally = is_local
 
     def may_wait(self, now: float, seconds: float) -> bool:
         """Begin a wait of so many seconds, unless one has begun. False once it is over."""
@@ -176,6 +187,20 @@ class Gate:
         self.paused_until = 0.0  # by CLIENT PAUSE
         self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
         self.holds_handlers = False
+
+    def begin_startup(self, rules: Startup) -> None:
+        self.startup = rules
+
+    def end_startup(self) -> None:
+        self.startup = None
+
+    def begin_routing(self, router: RoutingRules) -> None:
+        self.router = router
+
+    def end_routing(self) -> None:
+        self.router = None
+        self.script_routes.clear()
+        self.keyless.clear()
 
     def close(self, error: RaftException) -> None:
         """Refuse the commands that need the cluster with this error, until `reopen`."""

@@ -36,10 +36,18 @@ class BackgroundJobs:
 
         # Maps each index of a machine that is still being built to the name of its table.
         self.indexing: dict[object, str] = {}
-        # `_server.clients.features.long_reads` sets this while it runs a read that may return a
-        # future, and compute its answer in a job. DUMP does that for a stream. It is false
-        # elsewhere, as in a transaction, which needs the answer at once.
-        self.may_answer = False
+        self.may_answer = False  # false in a transaction, which needs the answer at once
+
+    def run_with(self, wake: Callable[[], object] | None) -> None:
+        self.wake = wake
+
+    def run_long_read(self, read: Callable[[], object]) -> object:
+        """Run a read that may return a future and answer in a job, as DUMP does for a stream."""
+        self.may_answer = True
+        try:
+            return read()
+        finally:
+            self.may_answer = False
 
     def add(self, job: BackgroundJob) -> None:
         """Queue a job, unless it is already queued."""

@@ -104,9 +104,15 @@ class Watches:
         self._by_key: dict[Key, dict[Watch, None]] = watched
         self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
-        # Whether the current command runs on every node. The server sets this and `execute`.
+        # Whether the current command runs on every node.
         self.runs_replicated: Callable[[], bool] = lambda: True
         self.execute: Callable[[Any, Words], Any] | None = None  # the handler for EXEC
+
+    def attach_node(
+        self, *, execute: Callable[[Any, Words], Any], runs_replicated: Callable[[], bool]
+    ) -> None:
+        self.execute = execute
+        self.runs_replicated = runs_replicated
 
     def __contains__(self, watch: Watch) -> bool:
         return watch in self._keys

@@ -359,7 +359,7 @@ class SimClientPort:
     """Accepts client connections; see `lines`."""
 
     def __init__(
-        self, process: Process, loop: Any, listener: Any, protocol: Callable[[], Any]
+        self, process: Process, loop: Any, listener: Any, protocol: Callable[[], Any], **_: Any
     ) -> None:
         self.protocol = protocol
         self.is_open = True

@@ -125,9 +125,7 @@ def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
         node = target.state.directory.groups[1].members[0].id
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
-        while not getattr(
-            first.service.replica.agreement.dispatch_table.router.touched, "holds_clients", False
-        ):
+        while not first.service.replica.agreement.dispatch_table.router.holds_clients:
             await asyncio.sleep(0.0001)
         paused = [process for one in target.members() for process in one.pause("both")]
         began = pair.world.now
@@ -147,9 +145,7 @@ def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
         node = pair.groups[1].state.directory.groups[1].members[0].id
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
-        while not getattr(
-            first.service.replica.agreement.dispatch_table.router.touched, "holds_clients", False
-        ):
+        while not first.service.replica.agreement.dispatch_table.router.holds_clients:
             await asyncio.sleep(0.0001)
         second.pause("both")
         began = pair.world.now

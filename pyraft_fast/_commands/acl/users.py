@@ -87,6 +87,12 @@ class Users:
         self.propose = propose
         self.catch_up = catch_up
 
+    def attach_clients(
+        self, *, on_change: Callable[[str], None], on_denied: Callable[[User, Denial], None]
+    ) -> None:
+        self.on_change = on_change
+        self.on_denied = on_denied
+
     # In the log
 
     @property

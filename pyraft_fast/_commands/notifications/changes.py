@@ -62,6 +62,12 @@ class KeyObservers:
         self.tracking = tracking
         self.share = share
 
+    def attach_dispatcher(self, on_switch: Callable[[], None]) -> None:
+        self.on_switch = on_switch
+
+    def filter_expiry(self, hides: Callable[..., bool] | None) -> None:
+        self.hides_expiry = hides
+
     def switched(self) -> None:
         """Rewrap the handlers after the first observer came or the last one left."""
         self.has_subscribers = self.events.has_subscribers

@@ -106,6 +106,15 @@ class Channels:
     def attach_census(self, census: Any) -> None:
         self.census = census
 
+    def attach_broadcaster(self, broadcaster: Broadcaster) -> None:
+        self.broadcaster = broadcaster
+
+    def forward_with(self, publish: Callable[[str, str], None] | None) -> None:
+        self.forward = publish
+
+    def mark_current(self) -> None:
+        self.is_current = True
+
     def set_only_member(self, is_only_member: bool) -> None:
         self.is_only_member = is_only_member
 

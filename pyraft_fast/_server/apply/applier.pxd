@@ -100,5 +100,7 @@ cdef class Applier:
     cdef _run_piggybacked(self, BoundCommand command, words, requester)
     @cython.locals(plain=BoundCommand, stats=CommandStats, began=cython.longlong)
     cdef _run(self, command, words, requester)
+    cpdef read_at(self, long long position, BoundCommand command, node, words)
+    cpdef write_at(self, long long position, target, words)
     @cython.locals(command=BoundCommand)
     cdef CommandStats _stats_inside(self, wrapped)

@@ -39,6 +39,9 @@ class ClientMemory:
         self._evicted: set[int] = set()  # their buffers are free once they have left `clients`
         self._warned_at = -WARN_AGAIN_SECONDS
 
+    def limit_to(self, bytes_max: int) -> None:
+        self.bytes_max = bytes_max
+
     def grew(self, size: int) -> None:
         """Count `size` more bytes of output for a slow client, and enforce the limit if needed.
 

@@ -77,6 +77,7 @@ class Front:
         flush_soon: Callable[[], None],
         members: Callable[[], Members],
         last_id: int = 0,
+        translate: Callable[[list[str]], None] | None = None,
     ) -> None:
         self.loop = loop
         self.flush_soon = flush_soon
@@ -95,7 +96,7 @@ class Front:
         self.held: dict[Client, None] = {}  # see `hold`
         self.monitors: dict[Client, None] = {}
         self.promised: dict[Key, int] = {}  # by key: blocked commands whose pop is in flight
-        self.translate: Callable[[list[str]], None] | None = None  # for `rename-command`
+        self.translate = translate  # maps the names from `rename-command` back to the real ones
         self.members = members
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
@@ -118,7 +119,7 @@ class Front:
     def limit_clients(self, settings: Settings) -> None:
         """Apply the configured limits on the number of clients and on their memory."""
         self.clients_max = settings.clients_allowed
-        self.memory.bytes_max = settings.clients_bytes_max
+        self.memory.limit_to(settings.clients_bytes_max)
         self.limits.choose(settings)
         self.subscriber_bytes_max = self.limits.output["pubsub"].hard_bytes or OUTPUT_BYTES_MAX
 

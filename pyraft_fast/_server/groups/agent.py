@@ -58,8 +58,9 @@ class Agent:
         self.forwarder = Forwarder(local_node, self.links)
         self._router = local_node.router
         number = local_node.settings.group_number
+        self.siblings: Siblings | None = None
         if number is not None and is_launched():
-            self._router.siblings = Siblings(local_node, self.links, number)
+            self.siblings = Siblings(local_node, self.links, number)
         self._jobs: dict[str, Future] = {}
         self._progress: tuple[Any, float] = None, 0.0  # of the import, and when it was made
         self._hand_over_at: float | None = None
@@ -96,7 +97,7 @@ class Agent:
         return await self.links.call(FIRST, "change", packb(words))
 
     def _tick(self) -> None:
-        local_node, state, siblings = self.local_node, self._router.state, self._router.siblings
+        local_node, state, siblings = self.local_node, self._router.state, self.siblings
         if local_node.is_stopped:
             return
 
@@ -154,7 +155,7 @@ class Agent:
                 await local_node.log("adopt", await self.links.call(FIRST, "join", *arguments))
                 local_node.host.log_info(f"group {state.number} has joined the cluster")
         except (*SURELY_NOT, Uncertain) as error:
-            router.obstacle = str(error)
+            router.join_failed(str(error))
             self._warn_rarely(f"this group has not joined the cluster yet: {error}")
         except RaftException as error:
             local_node.host.fail(f"this group cannot join the cluster: {error}", 2)

@@ -49,6 +49,8 @@ class LinkCaller(Protocol):
     is_authenticated: bool
     is_restricted: bool
 
+    def begin_proof(self, nonce: bytes) -> ProofState: ...
+
 
 def _slot(word: object) -> int:
     slot = integer(word, "Invalid or out of range slot")
@@ -93,8 +95,7 @@ class GroupCommands:
     def _link(self, caller: LinkCaller, words: Words) -> object:
         agent, step = self._agent, (option(words[1]), len(words))
         if step == ("HELLO", 3):
-            caller.proof = ProofState(raw(words[2]))
-            return agent.trust.challenge(caller.proof)
+            return agent.trust.challenge(caller.begin_proof(raw(words[2])))
         if step == ("PROVE", 3):
             return agent.trust.verify(caller.proof, words[2])
         agent.trust.check(caller.proof, caller.is_authenticated and not caller.is_restricted)

@@ -176,6 +176,9 @@ class EditRecorder(DirtyKeys):
             except CommandError:
                 self.touch(key)
 
+    def round_ended(self) -> None:
+        self.meets_busy_keys = True
+
     def freeze(self, stores: list[Store]) -> None:
         """No more writes will come, so queue the deadlines of followed keys."""
         self._is_frozen, self.meets_busy_keys = True, False

@@ -101,14 +101,13 @@ class Gossip:
                 if local_node.loop.time() - received_at < DOWN_SECONDS:
                     pause = HURRIED_SECONDS
                 elif group not in topology.lost and group in topology.reports:
-                    topology.lost.add(group)
-                    topology.reports[group].is_serving = False
+                    topology.lose(group)
                     if not is_unlisted:
                         local_node.host.log_warn(f"lost contact with {error}")
 
                 is_refused = group == FIRST and group in topology.lost and is_unlisted
                 if is_refused and not topology.is_removed:
-                    topology.is_removed = True
+                    topology.mark_removed()
                     local_node.host.log_warn(
                         f"this group has been removed from the cluster. {STOPPING_ADVICE}"
                     )

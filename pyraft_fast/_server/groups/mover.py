@@ -141,7 +141,7 @@ class Transfer:
         if level == own_level:  # or else an edit might mean something else there
             self._touched = self._editor
         # Recording starts before the keys are listed, so no write can fall between the two.
-        self._router.touched = self._touched
+        self._router.begin_move(self._touched)
         try:
             await self._links.call(move.target, "import", attempt)
             await self._copy_all()
@@ -161,7 +161,7 @@ class Transfer:
             await self._links.announce([Claim(attempt.epoch, move.target, move.slots)])
             await local_node.log("finish", attempt.number, True, "", False)
         finally:
-            self._router.touched = None
+            self._router.end_move()
             local_node.resume_clients()
 
         pause_ms = (local_node.loop.time() - self._held_at) * 1000
@@ -191,12 +191,11 @@ class Transfer:
         """Copy what has changed, round after round, until one chunk is enough for a round."""
         touched, editor = self._touched, self._editor
         for _ in range(ROUNDS_MAX):
-            waiting, count, place, goal = DirtyKeys(), self._behind, self._place, editor.queued
-            waiting.keys, touched.keys = touched.keys, {}
-            waiting.sessions, touched.sessions = touched.sessions, {}
+            count, place, goal = self._behind, self._place, editor.queued
+            waiting = touched.take_names()
             while waiting or editor.is_copying or editor.taken < goal:
                 await self._copy(waiting)
-            editor.meets_busy_keys = True
+            editor.round_ended()
 
             is_short = self._place - place <= 1
             if is_short and self._behind <= chunks.CHUNK_ITEMS:
@@ -212,8 +211,8 @@ class Transfer:
         """Send a chunk before the freeze, and slow clients down if that is necessary."""
         is_slowing = self._is_losing or self._editor.queued_bytes > BACKLOG_BYTES_MAX
         is_over = self._local_node.loop.time() > self._held_at + HOLD_SECONDS
-        if self._touched.holds_clients and (is_over or not is_slowing):
-            self._touched.holds_clients = False
+        if self._router.holds_clients and (is_over or not is_slowing):
+            self._router.release_clients()
             self._local_node.resume_clients()
             await asyncio.sleep(RELEASE_SECONDS)
         if is_slowing:
@@ -221,8 +220,9 @@ class Transfer:
         await self._send(waiting)
 
     def _hold(self) -> None:
-        if not self._touched.holds_clients:
-            self._touched.holds_clients, self._held_at = True, self._local_node.loop.time()
+        if not self._router.holds_clients:
+            self._router.hold_clients()
+            self._held_at = self._local_node.loop.time()
 
     async def _send(self, waiting: DirtyKeys, is_final: bool = False) -> bool:
         """Send a chunk, and return whether the target has taken the slots with it."""

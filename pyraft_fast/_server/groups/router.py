@@ -54,7 +54,6 @@ class DirtyKeys:
         self.keys: dict[Any, None] = {}
         self.sessions: dict[str, None] = {}
         self.followed: dict[Any, object] = {}  # keys whose writes are passed on; see `edits`
-        self.holds_clients = False  # new commands on the moving slots wait at this node
 
     def __len__(self) -> int:
         return len(self.keys) + len(self.sessions)
@@ -63,6 +62,12 @@ class DirtyKeys:
         """Have a key copied anew."""
         self.keys[key] = None
         self.followed.pop(key, None)
+
+    def take_names(self) -> DirtyKeys:
+        taken = DirtyKeys()
+        taken.keys, self.keys = self.keys, {}
+        taken.sessions, self.sessions = self.sessions, {}
+        return taken
 
     def expired(self, key: object, database: int | str, fields: list[Any] | None) -> None:
         """Take note that these fields of a hash have expired, or for None the whole key."""
@@ -85,10 +90,11 @@ class Router:
         self.table = bytearray([ELSEWHERE]) * SLOTS
         self.topology = Topology()
         self.touched: DirtyKeys | None = None  # only on the node that drives a move
+        self.holds_clients = False  # new commands on the moving slots wait at this node
         self.commands: dict[str, Handler] = {}  # these replace built-in ones, and run locally
-        self.on_change: Callable[[], None] = lambda: None
+        self._on_change: Callable[[], None] = lambda: None
         self.siblings: Any = None  # a `Siblings`, under `--groups`
-        self.obstacle = ""  # why the group has not joined yet
+        self._obstacle = ""  # why the group has not joined yet
         self.forwarded: dict[str, int] = {}  # the last batch of messages from each foreign node
         self.gate = gate
         self._switched = switched
@@ -99,6 +105,31 @@ class Router:
         self._guard = store.tracker.guard
         self._handler_routes: dict[Keys, Route] = {}
         self._script_table = bytearray([ELSEWHERE]) * SLOTS  # `table`, for that slot alone
+
+    def report_changes_to(self, on_change: Callable[[], None]) -> None:
+        self._on_change = on_change
+
+    def agent_started(self, commands: dict[str, Handler], siblings: Any) -> None:
+        self.commands, self.siblings = commands, siblings
+        self.gate.begin_routing(self)
+
+    def agent_stopped(self) -> None:
+        self.commands = {}
+
+    def join_failed(self, reason: str) -> None:
+        self._obstacle = reason
+
+    def begin_move(self, touched: DirtyKeys) -> None:
+        self.touched = touched
+
+    def hold_clients(self) -> None:
+        self.holds_clients = True
+
+    def release_clients(self) -> None:
+        self.holds_clients = False
+
+    def end_move(self) -> None:
+        self.touched, self.holds_clients = None, False
 
     # State
 
@@ -115,7 +146,7 @@ class Router:
         return self.gate.router is self and (self.state is None or not self.state.cluster)
 
     def _not_joined(self) -> ClusterDown:
-        reason = f": {self.obstacle}" if self.obstacle else ""
+        reason = f": {self._obstacle}" if self._obstacle else ""
         return ClusterDown(f"this node's group has not joined the cluster yet{reason}")
 
     def load(self) -> None:
@@ -133,13 +164,11 @@ class Router:
 
     def _end(self) -> None:
         self.state = None
-        self.gate.router = None
-        self.store.changes.hides_expiry = None
+        self.gate.end_routing()
+        self.store.changes.filter_expiry(None)
         self.topology.clear()
         self._routes.clear()
-        self.gate.script_routes.clear()
-        self.gate.keyless.clear()
-        self.on_change()
+        self._on_change()
         self._switched()
 
     def save(self, state: State) -> None:
@@ -163,10 +192,10 @@ class Router:
         self.topology.follow(state)
         self.gate.keyless.clear()
         if before is None:
-            self.gate.router = self
-            self.store.changes.hides_expiry = self._expired
+            self.gate.begin_routing(self)
+            self.store.changes.filter_expiry(self._expired)
             self._switched()
-        self.on_change()
+        self._on_change()
 
     def route(self, name: str) -> Route | None:
         """The route of a built-in command that has keys."""
@@ -247,7 +276,7 @@ class Router:
             return CrossSlot()
 
         status = self.table[slot]
-        is_held = status == LEAVING and self.touched is not None and self.touched.holds_clients
+        is_held = status == LEAVING and self.holds_clients
         if (status == HALTED or is_held) and not caller.is_queueing:
             # A waiting command holds up its connection. So the wait counts from the start of the
             # freeze, and once that has lasted, each command is refused quickly.

@@ -111,6 +111,13 @@ class Topology:
             if report.claims != self.claims:
                 self.learn(report.claims)
 
+    def lose(self, number: int) -> None:
+        self.lost.add(number)
+        self.reports[number].is_serving = False
+
+    def mark_removed(self) -> None:
+        self.is_removed = True
+
     def learn(self, claims: Iterable[Claim]) -> None:
         """Take in claims, unless newer ones are known."""
         newest = merged([*self.claims, *claims])

@@ -87,7 +87,7 @@ class GroupNode(LocalNode):
         # sure that we check the early clients once, and announce the change once.
         self._has_joined = self._is_grouped = False
         self._owned = self._served = NONE  # sets of slots, as of the last `_changed`
-        self.router.on_change = self._changed
+        self.router.report_changes_to(self._changed)
 
         if self.settings.group_number is not None:
             self._begin()
@@ -100,13 +100,12 @@ class GroupNode(LocalNode):
     def _begin(self) -> None:
         """Create the agent, and turn on slot checks and forwarding. Raises ConfigError."""
         agent = self.agent = Agent(self)
-        self.router.commands = GroupCommands(agent).table()
-        self._gate.router = self.router
+        self.router.agent_started(GroupCommands(agent).table(), agent.siblings)
         self._front.limits.set_grouped(True, self.settings)
         # Published messages must reach the other groups. So must an element that was popped for a
         # client that has left, if its slot has moved before we can put it back.
-        self.host.store.channels.forward = agent.forwarder.publish
-        self._waits.put_back_elsewhere = agent.forwarder.put_back
+        self.host.store.channels.forward_with(agent.forwarder.publish)
+        self._waits.forward_with(agent.forwarder.put_back)
 
     def _end(self, agent: Agent) -> None:
         """Undo `_begin` after CLUSTER UNGROUP, unless this node's own flags ask for a group."""
@@ -116,12 +115,14 @@ class GroupNode(LocalNode):
         if self.settings.group_number is not None:
             # The router has just taken itself off the gate. With it back, and no state, the node is
             # again one that waits for its group (`router.is_joining`).
-            self._gate.router = self.router
+            self._gate.begin_routing(self.router)
             return
         agent.stop()
         self._front.limits.set_grouped(False, self.settings)
-        self.agent, self.router.commands = None, {}
-        self.host.store.channels.forward = self._waits.put_back_elsewhere = None
+        self.agent = None
+        self.router.agent_stopped()
+        self.host.store.channels.forward_with(None)
+        self._waits.forward_with(None)
 
     def stranded_machines(self) -> list[str]:
         """The machines that have data in this group, although only group 0 runs machines.
@@ -206,7 +207,7 @@ class GroupNode(LocalNode):
             # Skip `provisional` logins, which were made before this node had caught up.
             # `Permissions.review` checks those once it has.
             if client.caller.provisional is None:
-                client.caller.is_authenticated = False
+                client.caller.log_out()
         self.host.store.databases.users.refresh()  # lets them in again if the cluster is open
 
     def _send_away(self) -> None:

@@ -22,6 +22,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.acl.renames import translate
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_stopping_all
@@ -122,6 +123,7 @@ class NodeService:
         # must not match a client there. So each start counts client ids from a random number. They
         # stay below 2^53, so that JavaScript and Lua can hold them exactly.
         last_id = system.new_rng().randrange(2**50, 2**52)
+        renames = host.store.databases.users.renames
         front = self.front = Front(
             loop,
             replica.agreement.dispatch_table,
@@ -129,6 +131,7 @@ class NodeService:
             flush_soon=replica.turn.flush_soon,
             members=self._members,
             last_id=last_id,
+            translate=partial(translate, renames) if renames else None,
         )
         self.direct = DirectReads(front, replica.agreement.dispatch_table, replica.state)
         self.readiness = Readiness(
@@ -185,7 +188,7 @@ class NodeService:
         store.databases.users.attach_log(
             propose=self.grouping.share, catch_up=replica.paths.reader.catch_up
         )
-        store.channels.broadcaster = Fanout(front, replica.log.applier)
+        store.channels.attach_broadcaster(Fanout(front, replica.log.applier))
         tracking = TrackingTable(front, replica.log.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
         has_clients = partial(shared_settings.has_sentinel_clients, store)

@@ -146,4 +146,4 @@ class ServingThread:
             self.service.front.release_sockets()
             self.service.replica.machines.supervisor.forked()
             if not self.in_direct_read():
-                self.service.direct.thread = 0  # another thread's read does not go on in the child
+                self.service.direct.forget_running_read()  # another thread's ends with the fork

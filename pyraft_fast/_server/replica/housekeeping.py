@@ -40,7 +40,7 @@ class Housekeeping:
         # A background job is long work that is done in steps. Handlers on the program's additional
         # ports may start one from their own threads, so waking must be thread-safe.
         jobs = self._host.store.background_jobs
-        jobs.wake = partial(self._loop.call_soon_threadsafe, self._jobs_soon)
+        jobs.run_with(partial(self._loop.call_soon_threadsafe, self._jobs_soon))
 
     def second_passed(self) -> None:
         # This converts values to a compact form, so the program's threads must not read meanwhile.

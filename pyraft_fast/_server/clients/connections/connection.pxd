@@ -56,6 +56,8 @@ cdef class Connection(Requester):
     cdef run_reads(self)
     @cython.locals(wants_input=bint)
     cdef _update_reading(self)
+    cdef begin_transaction(self, transaction)
+    cpdef leave_mode(self, mode)
     @cython.locals(is_special=bint)
     cpdef deliver(self, value, source)
     cpdef proceed(self)

@@ -54,6 +54,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._store.targets import NOWHERE
 from pyraft_fast.errors import (
     ClusterDown,
@@ -92,7 +93,7 @@ class Mode(Protocol):
 
 
 class Connection(Requester):
-    """A client; `proto`, `name` and the like are changed by the connection commands."""
+    """A client. The connection commands tell it what the client has chosen."""
 
     def __init__(
         self, front: Front, permissions: Authorizer[Connection], watching: WatchKeeper[Connection]
@@ -337,6 +338,47 @@ class Connection(Requester):
         """
         if not self.target:
             self.enter(NOWHERE)
+
+    def dispatch_through(self, dispatch_table: Any) -> None:
+        self.dispatch_table = dispatch_table
+        self.enter(self.target)  # switch to the new table's cache of commands
+
+    # The client's choices
+
+    def identify(self, caller: Caller) -> None:
+        self.caller = caller
+        self.read_at(self.read_mode)
+
+    def read_at(self, read_mode: ReadMode) -> None:
+        self.read_mode = read_mode
+        self.caller.read_level_changed(read_mode is self.front.read_queue.local)
+
+    def speak(self, proto: int) -> None:
+        self.proto = proto
+
+    def choose_replies(self, mode: int) -> None:
+        if mode != REPLY_SKIP or self.mute == REPLY_ON:
+            self.mute = mode
+
+    def send_details(self) -> None:
+        self.wants_details = True
+
+    def pack_calls(self) -> None:
+        self.is_packed = True
+
+    def reset_replies(self) -> None:
+        self.proto, self.mute, self.wants_details = 2, REPLY_ON, False
+
+    def begin_transaction(self, transaction: Mode) -> None:
+        self.last_command = "multi"
+        self.transaction = transaction
+
+    def enter_mode(self, mode: Mode) -> None:
+        self.transaction = mode
+
+    def leave_mode(self, mode: Mode) -> None:
+        if self.transaction is mode:
+            self.transaction = None
 
     # Answers
 

@@ -42,7 +42,6 @@ from pyraft_fast._server.clients.features import (
 )
 from pyraft_fast._server.clients.features.group_links import COMMANDS as LINKS
 from pyraft_fast._server.clients.features.transactions import Transaction
-from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._store.targets import NOWHERE, database_of
 from pyraft_fast._store.words import Reply, integer
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
@@ -121,7 +120,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     wanted = greet(words, permissions.users, connection.caller.is_authenticated)
     if wanted.user is not None:
         permissions.become(connection, wanted.user)
-    connection.proto = wanted.proto or connection.proto
+    connection.speak(wanted.proto or connection.proto)
     subscriptions.update_mode(connection)
     if wanted.name is not None:
         connection.info.name = wanted.name
@@ -199,15 +198,13 @@ def quit_(connection: Connection, words: Words) -> Reply:
 )
 def reset(connection: Connection, words: Words) -> Status:
     subscriptions.end(connection)
-    connection.proto = 2
+    connection.reset_replies()
     connection.info.name = ""
-    connection.mute = REPLY_ON
-    connection.wants_details = False
     connection.info.is_evictable = True
     transactions.discard(connection)
     debugger.end(connection)
     connection.front.monitors.pop(connection, None)
-    _read_at(connection, connection.front.read_queue.default)
+    connection.read_at(connection.front.read_queue.default)
     connection.enter(0)
     connection.permissions.begin(connection)  # back to the default user
     return Status("RESET")
@@ -312,7 +309,7 @@ def client_setinfo(connection: Connection, words: Words) -> Reply | RawReply:
     elif field == "lib-ver":
         connection.info.lib_ver = words[3]
     elif field == "errors" and words[3].lower() == "detailed":
-        connection.wants_details = True
+        connection.send_details()
     elif field == "calls" and words[3].lower() == "packed":
         return _pack_calls(connection)
     else:
@@ -331,7 +328,7 @@ def _pack_calls(connection: Connection) -> RawReply:
 
     # The OK must be encoded before the switch, or it would be packed too.
     connection.emit(OK)
-    connection.is_packed = True
+    connection.pack_calls()
     return NO_REPLY
 
 
@@ -473,18 +470,11 @@ def kill(connection: Connection, victims: list[Connection]) -> None:
 
 def client_reply(connection: Connection, words: Words) -> Status | RawReply:
     """CLIENT REPLY ON|OFF|SKIP: SKIP silences the next command alone."""
-    mode = words[2].upper()
-    if mode == "ON":
-        connection.mute = REPLY_ON
-        return OK
-    if mode == "OFF":
-        connection.mute = REPLY_OFF
-    elif mode == "SKIP":
-        if connection.mute == REPLY_ON:
-            connection.mute = REPLY_SKIP
-    else:
+    mode = {"ON": REPLY_ON, "OFF": REPLY_OFF, "SKIP": REPLY_SKIP}.get(words[2].upper())
+    if mode is None:
         raise CommandError("syntax error")
-    return NO_REPLY
+    connection.choose_replies(mode)
+    return OK if mode == REPLY_ON else NO_REPLY
 
 
 def client_on_off(connection: Connection, words: Words) -> Status:
@@ -534,18 +524,13 @@ def client_consistency(connection: Connection, words: Words) -> str:
         return str(connection.read_mode.wanted).replace(":", " ")
     read_queue = connection.front.read_queue
     if len(words) == 3 and words[2].lower() == "default":
-        _read_at(connection, read_queue.default)
+        connection.read_at(read_queue.default)
         return OK
     try:
-        _read_at(connection, read_queue.mode_for(parse_level(":".join(words[2:]))))
+        connection.read_at(read_queue.mode_for(parse_level(":".join(words[2:]))))
     except ConfigError as error:
         raise CommandError(str(error)) from None
     return OK
-
-
-def _read_at(connection: Connection, read_level: ReadMode) -> None:
-    connection.read_mode = read_level
-    connection.caller.reads_locally = read_level is connection.front.read_queue.local
 
 
 def client_help(connection: Connection, words: Words) -> Reply:

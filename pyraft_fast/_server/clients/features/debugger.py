@@ -51,7 +51,7 @@ def answer(connection: Connection, command: BoundCommand, words: list[str]) -> b
         end(connection)
         connection.reply(Status("OK"))
     elif mode in ("yes", "sync"):
-        connection.transaction = DEBUGGING
+        connection.enter_mode(DEBUGGING)
         connection.reply(CommandError(NO_DEBUGGER))
     else:
         connection.reply(CommandError("Use SCRIPT DEBUG YES/SYNC/NO"))
@@ -60,5 +60,4 @@ def answer(connection: Connection, command: BoundCommand, words: list[str]) -> b
 
 def end(connection: Connection) -> None:
     """Let the connection run commands again."""
-    if connection.transaction is DEBUGGING:
-        connection.transaction = None
+    connection.leave_mode(DEBUGGING)

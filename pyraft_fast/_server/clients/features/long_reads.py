@@ -23,11 +23,7 @@ def in_steps(command: BoundCommand, read_level: ReadMode, calls: CallQueue) -> B
     """
 
     def read(node: Context, words: Words) -> object:
-        node.store.background_jobs.may_answer = True
-        try:
-            return command.function(node, words)
-        finally:
-            node.store.background_jobs.may_answer = False
+        return node.store.background_jobs.run_long_read(lambda: command.function(node, words))
 
     def begin(node: object, words: Words) -> Future:
         call = Call(words, command.target, Future(words))

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 from pyraft_fast._calling.packed_calls import as_text
@@ -20,7 +19,6 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
 from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
 from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
-from pyraft_fast._commands.acl.renames import translate
 from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, signature_of, wrapper_of
 from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
 from pyraft_fast._commands.acl.users import DEFAULT
@@ -52,12 +50,32 @@ class ClientIdentity(Caller):
     def __init__(self, permissions: Permissions, connection: Connection) -> None:
         super().__init__(LOADING_WAIT_SECONDS)
         self.is_client = True
-        self.reads_locally = connection.read_mode is connection.front.read_queue.local
         self.provisional: str | None = None  # its user's rules, if it logged in before catch-up
         self.proof: ProofState | None = None  # its progress in proving to be another group's node
         self._permissions = permissions
         # A cycle would keep closed connections in `used_memory` until the next collection.
         self._connection: Any = weakref.ref(connection)
+
+    def log_in(self, user: User, is_provisional: bool) -> None:
+        self.user_changed(user, is_let_in=True)
+        self.provisional = user.encode() if is_provisional else None
+
+    def log_out(self) -> None:
+        self.is_authenticated = False
+
+    def user_changed(self, user: User, is_let_in: bool) -> None:
+        self.user = user
+        self.is_restricted = not user.allows_all
+        if is_let_in:
+            self.is_authenticated = True
+
+    def end_provisional(self) -> str | None:
+        rules_at_login, self.provisional = self.provisional, None
+        return rules_at_login
+
+    def begin_proof(self, nonce: bytes) -> ProofState:
+        self.proof = ProofState(nonce)
+        return self.proof
 
     def denial(self, command: Signature, words: Any) -> RaftException | None:
         connection = self._connection()
@@ -71,7 +89,7 @@ class Permissions:
 
     `refuse_stranger` takes whether the default user needs no password, the client's address and our
     own, and returns protected mode's error or None. The *catalogue* finds the spec by which ACL
-    rules judge a command. `translate` maps the names from `rename-command` back to the real ones.
+    rules judge a command.
     """
 
     def __init__(
@@ -86,10 +104,8 @@ class Permissions:
         self._startup_access = startup_access
         self._applier = applier
         self._refuse_stranger = refuse_stranger  # in protected mode
-        front.translate = partial(translate, users.renames) if users.renames else None
         self._catalogue = Catalogue(front.host.worker_map[0].table)
-        users.on_change = self._changed
-        users.on_denied = self._denied_to_script
+        users.attach_clients(on_change=self._changed, on_denied=self._denied_to_script)
 
     # Authentication
 
@@ -136,17 +152,14 @@ class Permissions:
 
     def become(self, connection: Connection, user: User) -> None:
         """Record that a client has authenticated as this user."""
-        caller = connection.caller
-        caller.user = user
-        caller.is_restricted = not user.allows_all
-        caller.is_authenticated = True
-        caller.provisional = None if self._front.gate.startup is None else user.encode()
+        connection.caller.log_in(user, is_provisional=self._front.gate.startup is not None)
 
     def begin(self, connection: Connection) -> RaftException | None:
         """Treat a client as new. Returns an error if protected mode keeps it out."""
-        connection.caller = ClientIdentity(self, connection)
+        connection.identify(ClientIdentity(self, connection))
         self.become(connection, self.users.known[DEFAULT])
-        connection.caller.is_authenticated = self.users.lets_in  # `default` needs no password
+        if not self.users.lets_in:  # `default` needs a password
+            connection.caller.log_out()
         return self._refuse_stranger(
             self.users.lets_in, connection.info.peer, local_address(connection)
         )
@@ -160,8 +173,7 @@ class Permissions:
         """
         for connection in list(connections_of(self._front).values()):
             caller = connection.caller
-            rules_at_login = caller.provisional
-            caller.provisional = None
+            rules_at_login = caller.end_provisional()
             if rules_at_login is None or rules_at_login == caller.user.encode():
                 continue
             if connection.last_command or self.begin(connection) is not None:
@@ -273,11 +285,9 @@ class Permissions:
                 self._close(connection)
                 continue
 
-            caller.user = user
-            caller.is_restricted = not user.allows_all
             # A node that replays its log passes through old rules, which must let nobody in.
-            if user.name == DEFAULT and self.users.lets_in and self._front.gate.startup is None:
-                caller.is_authenticated = True
+            is_open = self.users.lets_in and self._front.gate.startup is None
+            caller.user_changed(user, is_let_in=user.name == DEFAULT and is_open)
             if caller.is_restricted:
                 self._revoke(connection, user)
 

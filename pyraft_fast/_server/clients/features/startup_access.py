@@ -115,13 +115,13 @@ class StartupAccess:
         """Make the gate consult `allows`, because the node is behind the cluster."""
         self.save()  # first, because it does nothing once `are_current` is cleared
         self._users.are_current.clear()
-        self._gate.startup = self
+        self._gate.begin_startup(self)
 
     def open(self) -> None:
         """The node has caught up: go by the users in the log from now on."""
         self._cluster = self._applier.members.cluster or self._link.cluster
         self.has_copy = self._is_outdated = True  # so that `save` writes the file
-        self._gate.startup = None
+        self._gate.end_startup()
         self._users.pin(None)
         self._users.are_current.set()
         self.save()

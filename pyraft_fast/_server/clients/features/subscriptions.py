@@ -140,7 +140,7 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
     # subscriber even if the round has failed for lack of a leader.
     error = connection.front.gate.unavailable()
     if not isinstance(caught_up, RaftException):
-        channels.is_current = True
+        channels.mark_current()
     elif not (isinstance(caught_up, ClusterDown) and channels.is_current):
         error = caught_up
 
@@ -326,9 +326,9 @@ LISTENING: Final = SubscriberMode()
 def update_mode(connection: Connection) -> None:
     """Restrict or release a connection after its subscriptions or protocol have changed."""
     if connection.proto == 2 and find(connection) is not None:
-        connection.transaction = LISTENING
-    elif connection.transaction is LISTENING:
-        connection.transaction = None
+        connection.enter_mode(LISTENING)
+    else:
+        connection.leave_mode(LISTENING)
 
 
 def _out_of_place(name: str, words: Words) -> RaftException:

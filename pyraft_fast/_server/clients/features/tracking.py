@@ -65,6 +65,9 @@ class TrackedClient:
         # The connection's cache of commands. It stays empty, so that every command calls `find`.
         self.known: Final[dict[str, BoundCommand]] = {}
 
+    def except_next_command(self) -> None:
+        self.caching = True
+
     # The interface of DispatchTable
 
     def known_at(self, target: int) -> dict[str, BoundCommand]:
@@ -161,10 +164,9 @@ class TrackingTable(Requester):
         client = self.clients.get(connection)
         if client is None:
             client = TrackedClient(self, connection)
-            connection.dispatch_table = client
             self.clients[connection] = client
             self._by_id[connection.id] = client
-            connection.enter(connection.target)  # switch to the new table's cache of commands
+            connection.dispatch_through(client)
             if len(self.clients) == 1:
                 self._switched()
         client.modes, client.redirect, client.is_broken = modes, redirect, False
@@ -176,8 +178,7 @@ class TrackingTable(Requester):
         if client is None:
             return
         del self._by_id[connection.id]
-        connection.dispatch_table = connection.front.dispatch_table
-        connection.enter(connection.target)
+        connection.dispatch_through(connection.front.dispatch_table)
         for prefix in client.prefixes:
             del self._broadcast[prefix][client]
             if not self._broadcast[prefix]:

@@ -122,7 +122,7 @@ def client_caching(connection: Connection, words: Words) -> Status:
             f"CLIENT CACHING {answer} is only valid when tracking is enabled in {mode.upper()} "
             "mode."
         )
-    client.caching = True  # for NO too: the next command is the exception to the mode
+    client.except_next_command()  # for NO too
     return Status("OK")
 
 

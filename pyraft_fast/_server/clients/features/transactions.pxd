@@ -63,4 +63,5 @@ cdef class ExecWords(list):
 @cython.locals(words=ExecWords)
 cpdef ExecWords exec_words(Transaction transaction)
 cpdef multi(Connection connection, words)
+cpdef discard(Connection connection)
 cpdef _run_reads(host, ExecWords words)

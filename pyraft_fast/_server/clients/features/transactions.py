@@ -102,7 +102,7 @@ class Transaction(Requester):
         self._watch: Watch | None = None  # its id, if it is logged as one conditional command
         self.slot: int | None = None  # of its keys, if there are several groups
         self._all_have_keys = False
-        self.connection.caller.is_queueing = True
+        self.connection.caller.begin_queueing()
 
     def accept(self, connection: Connection, command: BoundCommand, words: list[str]) -> WaitReason:
         """Queue a command that the gate has admitted, or run it if it is one like EXEC or DISCARD.
@@ -189,10 +189,10 @@ class Transaction(Requester):
             return WaitReason.ANSWERS
         verdict = self._admit_again()
         if verdict is WAIT or (verdict is None and front.proposer.flow.is_full):
-            connection.caller.is_queueing = True
+            connection.caller.begin_queueing()
             return WaitReason.GATE if verdict is WAIT else WaitReason.PROPOSER
 
-        connection.transaction = None
+        connection.leave_mode(self)
         watched = connection.watching.leave(connection) if is_watched else None
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
@@ -267,7 +267,7 @@ class Transaction(Requester):
         """
         front = self._front
         caller = self.connection.caller
-        caller.is_queueing = False
+        caller.end_queueing()
         if self.is_broken:
             return ExecAbort("Transaction discarded because of previous errors.")
 
@@ -377,8 +377,7 @@ def multi(connection: Connection, words: list[str]) -> bool:
     """The handler of MULTI."""
     if connection.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
-    connection.last_command = "multi"
-    connection.transaction = Transaction(connection)
+    connection.begin_transaction(Transaction(connection))
     return True  # OK, and quicker to encode
 
 
@@ -452,8 +451,8 @@ def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int
 def discard(connection: Connection) -> WatchEntry | None:
     """End a client's transaction, if it has one, and its watch. Returns the watch."""
     if isinstance(connection.transaction, Transaction):
-        connection.transaction = None
-    connection.caller.is_queueing = False
+        connection.leave_mode(connection.transaction)
+    connection.caller.end_queueing()
     return connection.watching.leave(connection)
 
 

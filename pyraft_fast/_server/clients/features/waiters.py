@@ -204,6 +204,9 @@ class Waits:
         self._starts = 0  # in this turn
         self.posted: deque[None] = deque()  # one item per call that the loop has yet to run
 
+    def forward_with(self, put_back: Callable[[Any, int], Future] | None) -> None:
+        self.put_back_elsewhere = put_back
+
     def post(self, function: Callable[..., object], *given: object) -> None:
         """Schedule a function on the loop, from any thread. Raises RuntimeError if it is closed.
 

@@ -16,7 +16,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyraft_fast._base.limits import WATCH_BYTES_MAX
-from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.dispatch.table import nowhere
 from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
@@ -43,8 +42,7 @@ class ClientWatches:
         self._log = log
         self._databases = front.host.store.databases
         watches = front.host.store.watches
-        watches.execute = self._execute
-        watches.runs_replicated = log.runs_replicated
+        watches.attach_node(execute=self._execute, runs_replicated=log.runs_replicated)
         self.by_client: dict[Connection, WatchEntry] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
@@ -175,13 +173,11 @@ class ClientWatches:
                 number, write = next(left)
                 answer = self._run(write, place | number << INSIDE_BITS)
             else:
-                applier.position = place | PIGGYBACKED  # marks a read on this node alone
-                answer = command.perform(node, asked)
+                answer = applier.read_at(place, command, node, asked)
             transaction.encode(answer, command)
         return []
 
     def _run(self, words: Words, position: int) -> object:
         """Run one write of the transaction. Its position seeds its random numbers."""
-        self._log.applier.position = position
         target, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
-        return self._log.applier.run_inner(target, words)
+        return self._log.applier.write_at(position, target, words)

@@ -150,8 +150,7 @@ class CallQueue:
         # is for commands that were admitted before, and skips the checks of memory and arguments.
         self._program = Caller(LEADERLESS_SECONDS_MAX)
         self._thread_caller = Caller()
-        self._resuming = Caller()
-        self._resuming.is_resuming = True
+        self._resuming = Caller(is_resuming=True)
 
     def submit(self, call: Call) -> None:
         """Start, queue or refuse a call. Its future gets the answer or the error."""

@@ -81,6 +81,9 @@ class DirectReads:
         self._must_repeat = False  # set by `allows_inside` to discard the running read
         self.thread = 0  # the id of the thread in which a read is running now, or 0
 
+    def forget_running_read(self) -> None:
+        self.thread = 0
+
     def run(self, words: Words, wanted: ReadLevel | None) -> Future | None:
         """Run a read at the read level `wanted`, or at the node's default if that is None.
 

@@ -44,13 +44,17 @@ class ClientPort:
     """Starts accepting at once, and calls `protocol` for each connection. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, listener: socket.socket, protocol: Callable[[], Any]
+        self,
+        loop: asyncio.AbstractEventLoop,
+        listener: socket.socket,
+        protocol: Callable[[], Any],
+        on_refusal: Callable[[], None] = lambda: None,
     ) -> None:
         self._loop = loop
         self._listener = listener
         self._protocol = protocol
         self._transports: WeakSet[asyncio.Transport] = WeakSet()
-        self.on_refusal: Callable[[], None] = lambda: None
+        self._on_refusal = on_refusal
         self._is_closed = False
         self._is_accepting = True
         self._is_full = False  # the warning has been logged
@@ -85,7 +89,7 @@ class ClientPort:
         with sock, contextlib.suppress(OSError):
             sock.send(REFUSAL, socket.MSG_DONTWAIT | NO_SIGPIPE)
             sock.recv(65536, socket.MSG_DONTWAIT)  # unread input would turn the close into a reset
-        self.on_refusal()
+        self._on_refusal()
 
     async def _connect(self, sock: socket.socket) -> None:
         try:

@@ -11,6 +11,7 @@ import resource
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from pyraft_fast._config.passwords import is_pipe
@@ -81,13 +82,12 @@ class Ports:
                 loop, min(HANDSHAKES_MAX, files_max // 2), HANDSHAKE_SECONDS_MAX
             )
 
+        make_port = partial(make_port, on_refusal=front.count_refusal)
         is_plain = settings.tls_port != settings.port
         self._ports = [make_port(loop, listener, self._plain if is_plain else self._secured)]
         for other in others:
             is_plain = other.getsockname()[1] != settings.tls_port
             self._ports.append(make_port(loop, other, self._plain if is_plain else self._secured))
-        for port in self._ports:
-            port.on_refusal = front.count_refusal
 
     def add(self, port: ClientPort) -> None:
         """Close another port along with these."""
