@@ -311,6 +311,13 @@ class NodeConnections:
         self._pool: list[NodeConnection] = []
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
 
+    def mark_ready(self) -> None:
+        self.why_not_ready = None
+
+    def mark_not_ready(self, message: str) -> None:
+        """Callers are told the cause, without the advice that follows the semicolon."""
+        self.why_not_ready = message.partition(";")[0]
+
     def send(self, call: PendingCall, message: list[Any], blocks: bool) -> None:
         """Make an attempt. With `blocks`, this thread is about to wait for the answer."""
         loop = loop_or_none()

@@ -825,6 +825,9 @@ class Settings:
         self.tls_key_file_pass = _one_password(self.tls_key_file_pass, self.tls_key_pass_file)
         self._check_together()
 
+    def report_changes_to(self, on_change: Callable[[], None]) -> None:
+        self.on_change = on_change
+
     def _check_together(self) -> None:
         """Raise ConfigError for values that are valid by themselves, but do not fit together."""
         if len(self.others) > MEMBERS_MAX:

@@ -71,6 +71,11 @@ class ClusterClock:
         self.now()
         self._now_ms += by_ms
 
+    def adjust(self, follows_wall: bool, advance_ms: int) -> None:
+        self.follows_wall = follows_wall
+        self.advance(advance_ms)
+        self.settle()
+
     @property
     def shift_ms(self) -> int:
         """How far this host's wall clock is ahead of the cluster time."""

@@ -197,8 +197,7 @@ class Driver:
         self.transfers = Transfers(self.raft, self._links)
         self.rollback_detector = RollbackDetector(self.raft)
         self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
-        self.disk.on_full = self.disk_space.full
-        self.disk.on_reported = self._send_durable
+        self.disk.attach_driver(on_full=self.disk_space.full, on_reported=self._send_durable)
 
         self._timer = self._poller.timer(self._tick)
         self._timer.set(self._ticks.sleep(1))
@@ -323,9 +322,7 @@ class Driver:
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the cluster clock as the serving process asks; see `clock`."""
-        self.clock.follows_wall = follows_wall
-        self.clock.advance(advance_ms)
-        self.clock.settle()
+        self.clock.adjust(follows_wall, advance_ms)
         if self.raft.is_leader:
             self.raft.observe_time(self.clock.now())  # so that later reads see the new time
 

@@ -204,7 +204,7 @@ class ConsensusNode:
             drill.check_members(settings, raft.membership)
         await self._relocation.begin(raft.membership, raft.incarnation)
         driver = self._run(recovered, raft)
-        driver.raft.term_skip = rollback_detector.term_skip(driver.raft, start)
+        driver.raft.skip_terms(rollback_detector.term_skip(driver.raft, start))
         control = self._control = Control(driver, self, self._relocation.met)
 
         self._spawn(promises.lower())
@@ -298,7 +298,7 @@ class ConsensusNode:
 
         warn = partial(self.log, logging.WARNING)
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
-        raft.has_waiters = self._publisher.has_waiters
+        raft.waiters_changed(self._publisher.has_waiters)
         parts = DriverParts(
             raft,
             raft.hard,
@@ -349,7 +349,7 @@ class ConsensusNode:
         self, cluster: int, incarnation: int, start: int, snapshot: SnapshotFile | None
     ) -> None:
         path, index = ("", 0) if snapshot is None else (snapshot.path, snapshot.index)
-        self._publisher.named = path
+        self._publisher.snapshot_announced(path)
         self._parent.send(pipe.Ready(cluster, self._settings.nid, incarnation, start, path, index))
 
     # Messages from the serving process
@@ -364,9 +364,9 @@ class ConsensusNode:
                     self._publisher.begin(index, self.identity.incarnation)
                     driver.wake()
             case pipe.HasWaiters(has_waiters):
-                self._publisher.has_waiters = has_waiters
+                self._publisher.waiters_changed(has_waiters)
                 if driver is not None:
-                    driver.raft.has_waiters = has_waiters
+                    driver.raft.waiters_changed(has_waiters)
             case pipe.StatusRequest(request_id):
                 self._parent.done(request_id, self._status())
             case _ if driver is not None:

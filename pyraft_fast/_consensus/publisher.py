@@ -85,6 +85,12 @@ class Publisher:
         self.has_waiters = False  # clients are waiting for other nodes' writes
         self._is_late = False  # `wake_late` is scheduled
 
+    def snapshot_announced(self, path: str) -> None:
+        self.named = path
+
+    def waiters_changed(self, has_waiters: bool) -> None:
+        self.has_waiters = has_waiters
+
     @property
     def is_blocked(self) -> bool:
         """True while the ring is full."""

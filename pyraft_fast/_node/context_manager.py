@@ -83,7 +83,8 @@ class NodeContextManager(Lifecycle):
 
     async def __aenter__(self: SelfT) -> SelfT:
         """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
-        loop = self._supervisor.loop = asyncio.get_running_loop()
+        loop = asyncio.get_running_loop()
+        self._supervisor.run_tasks_in(loop)
         self._with_block.coroutine = asyncio.current_task()
         self._with_block.is_signalled = False
 
@@ -152,7 +153,8 @@ class NodeContextManager(Lifecycle):
                 if not self._with_block.is_signalled:
                     raise
             finally:
-                self._supervisor.loop = self._with_block.coroutine = None
+                self._supervisor.run_tasks_in(None)
+                self._with_block.coroutine = None
 
         # If we have cancelled the block because of a signal, exit without a traceback.
         if self._with_block.is_signalled and is_cancelled:

@@ -190,8 +190,7 @@ class Lifecycle(DataView):
 
     @exit_status.setter
     def exit_status(self, status: int) -> None:
-        self._exit.see()
-        self._exit.status = status
+        self._exit.choose(status)
 
     @property
     def exit_reason(self) -> str:

@@ -121,6 +121,12 @@ class Raft(RaftState):
         if now_ms > self.clock_ms:
             self.clock_ms = now_ms
 
+    def skip_terms(self, count: int) -> None:
+        self.term_skip = count
+
+    def waiters_changed(self, has_waiters: bool) -> None:
+        self.has_waiters = has_waiters
+
     def step(self, message: Message) -> None:
         """Process a message from another node, or a SNAPSHOT from this node's driver."""
         kind = message.kind

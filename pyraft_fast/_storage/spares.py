@@ -68,7 +68,10 @@ class Spares:
         self._awaited = False  # the writer is waiting for that file
         self._closed = False
         self._made = 0
-        self.has_large_writes = False  # the writer sets this
+        self.has_large_writes = False
+
+    def expect_writes(self, are_large: bool) -> None:
+        self.has_large_writes = are_large
 
     def wanted(self) -> bool:
         """Whether no file is ready or in progress. Takes no lock; `prepare` checks again."""

@@ -116,6 +116,9 @@ class Databases(Generic[StoreT]):
         # be a key. The server prefetches those keys into the CPU's cache before it runs a batch.
         self.first_keys: dict[str, Any] = {}
 
+    def attach_once(self, once: OnceSessions) -> None:
+        self.once = once
+
     def __len__(self) -> int:
         """The number of stores that have been created."""
         return 1 + len(self._others)
@@ -221,6 +224,13 @@ class Databases(Generic[StoreT]):
         for number in sorted(others, key=_order):
             log += others[number]
         return log
+
+    def begin_digest(self) -> None:
+        self.is_digesting = True
+
+    def end_digest(self) -> list[Any]:
+        self.is_digesting = False
+        return self.take_touched()
 
     # Time
 

@@ -86,7 +86,13 @@ class FullChecks:
         self._outcome = outcome
         self._oversized: set[str] = set()
         self.faults: dict[tuple[int | str, Key], str] = {}  # by database and key
-        self.cost = 0  # recent work, in values; the scheduler paces checks by it, and reduces it
+        self.cost = 0  # recent work, in values; the scheduler paces checks by it
+
+    def pay_off(self, values: int) -> None:
+        self.cost = max(0, self.cost - values)
+
+    def forget_cost(self) -> None:
+        self.cost = 0
 
     def run(self, store: Database, keys: Iterable[Key]) -> None:
         """Check these keys in order, until the entry has used up its budget."""

@@ -111,13 +111,19 @@ class Repairs:
     """Reads and changes the stores RECORD and SUSPENDED.
 
     `clear`, `prune` and `resume` carry out the subcommands of RAFT.REPAIR with those names.
-    `_server.repair` sets `on_entry`, which is called for each repair, and `accept`.
     """
 
     def __init__(self, databases: RepairedDatabases) -> None:
         self._databases = databases
         self.on_entry: Callable[[Declaration], None] = lambda declaration: None
         self.accept: Callable[[], None] = nothing_to_accept  # for RAFT.ACCEPT
+
+    def attach_node(
+        self, *, on_entry: Callable[[Declaration], None], accept: Callable[[], None]
+    ) -> None:
+        """Have `on_entry` called for each repair."""
+        self.on_entry = on_entry
+        self.accept = accept
 
     def _get(self, store: str, key: str) -> Any:
         # Test first, since `enter` would create the store.

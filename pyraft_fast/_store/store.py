@@ -239,6 +239,13 @@ class Store:
         """Whether a store has been created. Compiled callers use this to avoid a Python call."""
         return number in self._numbers
 
+    def attach_node(self, *, agreed: Callable[[], None]) -> None:
+        self.agreed = agreed
+
+    def detach_node(self) -> None:
+        self.agreed = None
+        self.background_jobs.run_with(None)
+
     def agree(self, agreement: Agreement) -> None:
         """Apply a new agreement to all following commands."""
         if self.level < rules.JSON_VALUES <= agreement.level:

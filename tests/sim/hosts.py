@@ -30,7 +30,7 @@ class SimEngine(Engine):
     def attach(self, service: Any) -> None:
         self.thread.attach(service)
         self._is_started = True
-        self.settings.on_change = self._settings_changed
+        self.settings.report_changes_to(self._settings_changed)
 
 
 class Program(RaftNode):

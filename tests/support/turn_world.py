@@ -210,7 +210,11 @@ class ScriptedNode:
             deadlines=None,
             level=LEVEL,
             outcome=SimpleNamespace(log=[]),
-            databases=SimpleNamespace(enter=lambda _: SimpleNamespace(data={}), first_keys={}),
+            databases=SimpleNamespace(
+                attach_once=lambda once: None,
+                enter=lambda _: SimpleNamespace(data={}),
+                first_keys={},
+            ),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),
         )

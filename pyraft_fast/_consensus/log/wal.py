@@ -642,7 +642,7 @@ class Wal:
         if self._files:
             self.sync()  # a start accepts a torn end only in the last segment
             mean_bytes = (self.end + space_bytes) // (self._segment_groups + 1)
-            self._spares.has_large_writes = mean_bytes >= LARGE_GROUP_BYTES
+            self._spares.expect_writes(are_large=mean_bytes >= LARGE_GROUP_BYTES)
 
         sequence = self._files[-1].head.sequence + 1 if self._files else 1
         usual = self._segment_bytes

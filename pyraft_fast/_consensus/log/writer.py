@@ -168,6 +168,15 @@ class LogWriter:
             self._syncs.append(0)
         self._groups = self._fsyncs = self._fsync_us_sum = self._fsync_us_max = 0
 
+    def attach_driver(
+        self,
+        *,
+        on_full: Callable[[StorageError], StorageError | None],
+        on_reported: Callable[[], None],
+    ) -> None:
+        self.on_full = on_full
+        self.on_reported = on_reported
+
     def is_idle(self) -> bool:
         """Whether every submitted job has been reported."""
         return self._jobs.size == 0

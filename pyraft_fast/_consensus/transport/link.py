@@ -79,6 +79,10 @@ class PeerLink:
         self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._task = spawn(self._run(), host.crash)
 
+    def aim(self, target: LinkTarget, hint: str | None) -> None:
+        self.target = target
+        self.hints = [] if hint is None or hint == target.addr else [hint]
+
     def kick(self) -> None:
         """Dial now instead of waiting for the next attempt, because the peer is known to be up."""
         self._kick.set()

@@ -42,15 +42,14 @@ class PeerLinks:
             if link is None:
                 link = self._links[nid] = PeerLink(self._host, target, self._rng)
                 self._outlets[nid] = link.outlet
-            link.target = target
-            self._give_hint(link)
+            link.aim(target, self._hints.get(nid))
 
     def hint(self, nid: str, addr: str) -> None:
         """Dial node `nid` now, trying `addr` first."""
         self._hints[nid] = addr
         link = self._links.get(nid)
         if link is not None:
-            self._give_hint(link)
+            link.aim(link.target, addr)
             link.kick()
 
     def greeted(self, nid: str, addr: str) -> None:
@@ -63,10 +62,6 @@ class PeerLinks:
         """Replace the connection to `nid`."""
         if nid in self._links:
             self._links[nid].replace(why)
-
-    def _give_hint(self, link: PeerLink) -> None:
-        addr = self._hints.get(link.target.nid)
-        link.hints = [] if addr is None or addr == link.target.addr else [addr]
 
     def send(self, nid: str, parts: list[bytes]) -> bool:
         """Queue one frame to `nid`; False when it cannot be sent now."""

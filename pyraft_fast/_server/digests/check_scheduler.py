@@ -52,11 +52,11 @@ class CheckScheduler:
         """Propose a check if one is due. `now_ms` is the log's clock."""
         databases = self._store.databases
         if not is_serving or self._store.level < rules.FULL_CHECKS:
-            self._checks.cost = 0  # checks that are only replayed must not delay new ones
+            self._checks.forget_cost()  # checks that are only replayed must not delay new ones
             return
 
         self._seconds += 1
-        self._checks.cost = max(0, self._checks.cost - VALUES_PER_SECOND)
+        self._checks.pay_off(VALUES_PER_SECOND)
         if self._seconds % RECHECK_SECONDS == 0:
             # A fault is a value that no snapshot can hold. A built-in command may have removed it
             # since, and only another check would notice that.

@@ -108,7 +108,7 @@ class DivergenceMonitor:
         self.comparer.members(
             (member.nid, member.incarnation, member.role == "voter") for member in members.members
         )
-        self.running_digest.has_peers = not self.comparer.alone
+        self.running_digest.members_changed(is_alone=self.comparer.alone)
         self._changed()
 
     def turn(self) -> None:
@@ -142,7 +142,7 @@ class DivergenceMonitor:
 
         # To save time, the replica skips this method while the flag is off. A new digest or a
         # report from another node turns it on again.
-        running_digest.needs_monitor = comparer.waits or comparer.is_asked_for_all
+        running_digest.monitor_ran(has_more_work=comparer.waits or comparer.is_asked_for_all)
 
     def _is_due(self) -> bool:
         """Whether to report now. Reports are batched unless replies are waiting for them."""
@@ -187,7 +187,7 @@ class DivergenceMonitor:
             self.peers.reported(nid, note.index)
             if not self._state.is_halted:
                 self.comparer.receive(nid, note)
-                self.running_digest.needs_monitor = bool(self.running_digest.every)
+                self.running_digest.report_arrived()
                 self._changed()
         elif isinstance(note, DigestRequest):
             self.search.answer(nid, note)

@@ -92,10 +92,19 @@ class RunningDigest:
         self._commands = 0  # in `_details`
         self._removed = 0  # the store's count of expired keys when the current entry began
 
+    def members_changed(self, is_alone: bool) -> None:
+        self.has_peers = not is_alone
+
+    def report_arrived(self) -> None:
+        self.needs_monitor = bool(self.every)
+
+    def monitor_ran(self, has_more_work: bool) -> None:
+        self.needs_monitor = has_more_work
+
     def begin(self) -> None:
         """Start collecting changes for a sampled entry, and discard any from before it."""
         self._store.tracker.digest.take()
-        self._store.databases.is_digesting = True
+        self._store.databases.begin_digest()
         self._removed = self._store.removed
 
     def digested(self, command: BoundCommand) -> DigestedCommand:
@@ -145,8 +154,7 @@ class RunningDigest:
 
     def _digest_touched(self, index: int) -> tuple[int, list[object]]:
         """Stop collecting. Return the entry's digest, and [name, digest, ...] of its commands."""
-        self._store.databases.is_digesting = False
-        log = self._store.databases.take_touched()
+        log = self._store.databases.end_digest()
         # Expiry removes keys outside any command, so their number is digested here.
         digest = mix(index, self._store.removed - self._removed)
         for word in log[1::2]:

@@ -125,6 +125,9 @@ class ReadMode:
         self.at_once = at_once
         self.rounds = rounds
 
+    def skip_rounds_while(self, is_current: Callable[[], bool] | None) -> None:
+        self.is_current = is_current
+
     def join(self, requester: Requester) -> ReadGroup:
         """The group that a read of `requester` at this moment belongs to."""
         if self.is_current is not None and self.is_current():

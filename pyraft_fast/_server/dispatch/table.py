@@ -138,8 +138,10 @@ class DispatchTable:
         # It tells the parser and the log's decoder which words may stay raw.
         self.value_filter = ValueFilter(self._values_of, SYSTEM_TARGET, EXEC)
         self.router = Router(host.store, host.command_gate, self._changed)
-        host.store.agreed = self.agreed
-        host.store.changes.on_switch = self._changed  # an observer of changes has come or gone
+        host.store.attach_node(agreed=self.agreed)
+        host.store.changes.attach_dispatcher(
+            self._changed
+        )  # an observer of changes has come or gone
         for worker_offset in host.worker_map:
             self._watch(worker_offset)
 

@@ -177,7 +177,7 @@ class Engine:
         service = NodeService(self._host, self.settings, self._callbacks, loop, spawn)
         service.stopped.add_serving_callback(lambda _: loop.call_soon(loop.stop))
         self.thread.attach(service)
-        self.settings.on_change = self._settings_changed
+        self.settings.report_changes_to(self._settings_changed)
         self._callbacks.start()
 
         # A failed start closes our listeners. The original of this one must last for another try.

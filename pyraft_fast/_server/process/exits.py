@@ -37,6 +37,10 @@ class Exit:
         _unseen[self] = None
         _update_exit_status()
 
+    def choose(self, status: int) -> None:
+        self.see()
+        self.status = status
+
     def see(self) -> None:
         """Note that the program knows of the failure, and so chooses its own exit status."""
         if self in _unseen:

@@ -17,10 +17,15 @@ from typing import Any, Final
 
 MAIN_MODULES: Final = ("__main__", "__mp_main__")
 
-# Set while a dedicated process imports the program. It gets the node, and the real start.
 postpone_start: Callable[[Any, Callable[..., None]], None] | None = None
 # The nodes that such an import has created, including those that no global variable refers to.
 imported_nodes: Final[list[Any]] = []
+
+
+def postpone_starts(postpone: Callable[[Any, Callable[..., None]], None] | None) -> None:
+    """Give each node and its real start to `postpone`, or with None let nodes start again."""
+    global postpone_start
+    postpone_start = postpone
 
 
 def modules_being_imported() -> list[str]:

@@ -129,7 +129,7 @@ class ReadQueue:
 
     def set_voters(self, count: int) -> None:
         """Let linearizable reads try to do without a round, if the cluster has only one voter."""
-        self.strict.is_current = self.is_sole_voter if count == 1 else None
+        self.strict.skip_rounds_while(self.is_sole_voter if count == 1 else None)
 
     @property
     def reads(self) -> dict[str, int]:

@@ -86,8 +86,7 @@ class Repair:
 
     def begin(self) -> None:
         """Act on repair entries from now on. Tools that replay a node's files do not call this."""
-        self._repairs.on_entry = self._on_entry
-        self._repairs.accept = self._reload.accept
+        self._repairs.attach_node(on_entry=self._on_entry, accept=self._reload.accept)
 
     def second_passed(self) -> None:
         """End the suspensions that are over, and remind the operator of uncleared repairs."""

@@ -114,7 +114,7 @@ class LoadedFiles:
     release may add them. Logs and caches must not count, so we ignore a file that the import
     writes, or that is first read and then written after the import.
 
-    Create it in the thread that will import the program, and clear `importing_thread` afterwards.
+    Create it in the thread that will import the program, and call `end_import` afterwards.
     The hook runs in any thread, so the methods iterate over copies of the records.
     """
 
@@ -186,6 +186,9 @@ class LoadedFiles:
             yield
         finally:
             self.importing_thread = thread
+
+    def end_import(self) -> None:
+        self.importing_thread = None
 
     def _on_exec(self, code: object) -> None:
         path = getattr(code, "co_filename", "")

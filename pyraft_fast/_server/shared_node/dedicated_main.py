@@ -176,7 +176,7 @@ class DedicatedProcess:
     def _import_node(self) -> SharingHost:
         """Import the program, and return the requested node. Raises NotImportable."""
         program = self._request.program
-        importing.postpone_start = self._postpone
+        importing.postpone_starts(self._postpone)
         try:
             with self._files.noting_searches():
                 program.import_modules()
@@ -189,9 +189,9 @@ class DedicatedProcess:
             place = traceback.extract_tb(error.__traceback__)[-1]
             raise NotImportable(f"{place.filename}:{place.lineno} raised {error!r}") from None
         finally:
-            importing.postpone_start = None
+            importing.postpone_starts(None)
             importing.imported_nodes.clear()
-            self._files.importing_thread = None
+            self._files.end_import()
         self._files.note_links()
 
         node = self._node
@@ -280,7 +280,7 @@ class DedicatedProcess:
 
     def forked(self) -> None:
         """A child that the import forks, as for a pool, must not hold the lock or run the node."""
-        importing.postpone_start = None
+        importing.postpone_starts(None)
         self._starting = threading.RLock()
         for node in self._starts:
             node.engine.calls.redirect(None)

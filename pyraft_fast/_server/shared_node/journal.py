@@ -130,7 +130,7 @@ class Journal:
                 raise TryAgain(f"{name} is being migrated")
 
         feed = self._machines.feed
-        feed.listener = self
+        feed.attach(self)
         # `records` has every change after the position `missing`. A position is a log index
         # (`r.entry` below), and the place of a change within that log entry (`r.place`).
         missing, records = feed.history()

@@ -36,6 +36,9 @@ class LocalLink:
     def __init__(self, calls: EngineCalls) -> None:
         self._calls = calls
 
+    def begin_leaving(self) -> None:
+        self.is_leaving = True
+
     def catch_up(self) -> Future:
         return self._calls.catch_up_here()
 

@@ -46,7 +46,7 @@ class Mirror:
 
         # If the node has run in this process before, these callbacks belong to its stopped serving
         # loop, and must not be called.
-        store.agreed = store.background_jobs.wake = None
+        store.detach_node()
         store.clear()
         store.agree(read_agreement(agreement))
         store.version = version

@@ -212,7 +212,7 @@ class RemoteNode:
         self._link = None
         if link is None:
             self.status = {}
-            self.connections.why_not_ready = "its process has ended"
+            self.connections.mark_not_ready("its process has ended")
             self.connections.close()
         else:
             self._link_task = self._loop.create_task(self._activate(link, on_ready))
@@ -235,8 +235,7 @@ class RemoteNode:
     async def _activate(self, link: Link, on_ready: Callable[[], None] | None) -> None:
         """Wait until a link's node is ready, start to use it, and then keep the mirror in sync."""
         while isinstance(error := await value_of(link.catch_up()), BaseException):
-            # Keep the cause, and drop the advice that follows the semicolon.
-            self.connections.why_not_ready = str(error).partition(";")[0]
+            self.connections.mark_not_ready(str(error))
             await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
 
         # An owner that is leaving may have older code, on which this worker's calls must not run.
@@ -247,7 +246,7 @@ class RemoteNode:
         if on_ready is not None:
             on_ready()
             return
-        self.connections.why_not_ready = None
+        self.connections.mark_ready()
 
         # A new owner sends nothing to the mirror until it gets a `sync`. A read sends its own, but
         # an idle `node.changes` waits on the buffer of changes, outside any read, so we send one

@@ -388,7 +388,7 @@ class SharedNode:
         def hold_calls() -> None:
             """Make this process's new calls wait for the next owner."""
             if self._local is not None:
-                self._local.is_leaving = True
+                self._local.begin_leaving()
             self._run_in_loop(self._use_remote().use, None)
 
         if not is_outdated.get(None):
@@ -417,7 +417,7 @@ class SharedNode:
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
         # The feed's listener is our `Journal`, which has passed changes on to the mirrors.
-        self._node.machines.feed.listener = None
+        self._node.machines.feed.detach()
         self._engine.borrow_lock(None)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
@@ -513,8 +513,7 @@ class SharedNode:
         """Send calls to the owner from now on. Without a `connection`, look for one first."""
         # If our node has stopped, it has marked the feed as ended. From now on the mirror fills
         # it, and it has no clients to inform.
-        self._node.machines.feed.listener = None
-        self._node.machines.feed.has_ended = False
+        self._node.machines.feed.reopen()
         remote = self._use_remote()
         self._start_standby(self._stand_by, remote, connection)
         return remote
@@ -533,8 +532,7 @@ class SharedNode:
             try:
                 connection = self._lock_or_connect()
             except (StartError, TimeoutError) as error:
-                # Callers are told the cause, without the advice that follows the semicolon.
-                remote.connections.why_not_ready = str(error).partition(";")[0]
+                remote.connections.mark_not_ready(str(error))
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
 

@@ -98,7 +98,7 @@ class SnapshotWriter:
         self._stalls = 0  # children that have hung since the last success
         # Starts a new snapshot for the waiters of a child that hung. It is None if they need the
         # data of the original moment, and they then get an error.
-        self.restart: Callable[[list[Waiter]], None] | None = None
+        self._restart: Callable[[list[Waiter]], None] | None = None
 
     @property
     def busy(self) -> bool:
@@ -136,6 +136,16 @@ class SnapshotWriter:
         stall_seconds = STALL_SECONDS * 2**self._stalls
         self._watch = StallWatch(self._loop, child.pid, stall_seconds, self._stalled)
 
+    def start_at(self, target: str, meta: Meta, items: Callable[[], Iterable[object]]) -> None:
+        self.target = target
+        self.start(meta, items)
+
+    def allow_restart(self, restart: Callable[[list[Waiter]], None]) -> None:
+        self._restart = restart
+
+    def forbid_restart(self) -> None:
+        self._restart = None
+
     def measure(self, path: str) -> None:
         """Record the size of the newest snapshot, which is at `path`."""
         with contextlib.suppress(OSError):
@@ -171,12 +181,12 @@ class SnapshotWriter:
         self._kill()
         self._stalls += 1
         cause = "the writing process hung, probably on a lock of one of the program's threads"
-        if self.restart is None or self._stalls > RESTARTS_MAX:
+        if self._restart is None or self._stalls > RESTARTS_MAX:
             self._finish(cause)
             return
         logger.warning("the snapshot starts again: %s", cause)
         waiters, self._waiters = self._waiters, []
-        self.restart(waiters)
+        self._restart(waiters)
 
     def _kill(self) -> None:
         self._stop_listening()

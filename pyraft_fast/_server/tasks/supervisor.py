@@ -92,6 +92,9 @@ class TaskSupervisor:
     def __bool__(self) -> bool:
         return bool(self._tasks)
 
+    def run_tasks_in(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        self.loop = loop
+
     def start(self) -> None:
         """Start the thread. Tasks begin once the node is the leader."""
         if not self._tasks or self._thread is not None:

@@ -243,6 +243,15 @@ class Feed:
         self.has_ended = True
         self._wake_now()  # the serving thread may hang in a command
 
+    def attach(self, listener: FeedListener) -> None:
+        self.listener = listener
+
+    def detach(self) -> None:
+        self.listener = None
+
+    def reopen(self) -> None:
+        self.listener, self.has_ended = None, False
+
     def keep(self) -> None:
         """Buffer changes from now on, even if there is no reader yet."""
         self._transaction.feed = self

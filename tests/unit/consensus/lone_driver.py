@@ -52,6 +52,7 @@ class LoneDriver:
             listen=lambda: None,
             submit=self._submit,
             compact=lambda keep_from: None,
+            attach_driver=lambda **hooks: vars(self.disk).update(hooks),
         )
         serving = SimpleNamespace(role=self._role, resend=self._resend)
         host = MagicMock()
