@@ -263,7 +263,6 @@ class ScriptedNode:
             table,
             self.proposer,
             gate,
-            self.senders_to_flush,
             self.noted("members"),
             track,
         )

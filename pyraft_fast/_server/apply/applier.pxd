@@ -36,7 +36,7 @@ cdef class Applier:
     cdef unsigned long long _recorded_index, _digests_every
     cdef bint _are_ttls_paused
     cdef public dict _foreign
-    cdef public object _has_others, once
+    cdef public object _versions, once
     cdef public object founded_ms
     cdef public Sessions sessions
     cdef public ResultApplier results

@@ -22,9 +22,9 @@ from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, pac
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.cluster.availability import Standing
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.command_stats import Times
-from pyraft_fast._server.host import Host
 from pyraft_fast._server.machine_writes.entry import (
     DELAYED,
     EMPTY_PROPOSAL,
@@ -40,10 +40,7 @@ from pyraft_fast._server.machine_writes.handoff import NEWER_NODE, SENDER, THIS_
 from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
 from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
-from pyraft_fast._server.upgrades.rollout import Rollout
-from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._store import ttl_pause
 from pyraft_fast._store.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._store.computed import MakeFailure, ResultHeader, count_parts
@@ -62,31 +59,28 @@ class MachineWriteDriver:
     """Connects the pipeline to the event loop, the executor and consensus.
 
     `may_execute` is false while this node's data or clock cannot be relied on, as on a new leader
-    that has yet to apply the earlier terms. `log_time_ms` reads the clock that stamps log entries.
+    that has yet to apply the earlier terms.
     `apply_soon` schedules a turn of the replica, which applies entries and then calls `run`.
     """
 
     def __init__(
         self,
-        host: Host,
         loop: asyncio.AbstractEventLoop,
         system: System,
-        state: ReplicaState,
+        standing: Standing,
         pipeline: MachineWritePipeline,
-        proposer: Proposer,
         applier: Applier,
         reader: Reader,
         supervisor: CallSupervisor,
-        rollout: Rollout,
         make_failure: MakeFailure,
         may_execute: Callable[[], bool],
-        log_time_ms: Callable[[], int],
         apply_soon: Callable[[], None],
     ) -> None:
+        host, proposer, rollout = reader.host, reader.proposer, standing.versions.announcer.rollout
         self._store = host.store
         self._loop = loop
         self._monotonic = system.monotonic
-        self._state = state
+        self._state = standing.state
         self._pipeline = pipeline
         self._proposer = proposer
         self._applier = applier
@@ -96,7 +90,7 @@ class MachineWriteDriver:
         self._rollout = rollout
         self._make_failure = make_failure
         self._may_execute = may_execute
-        self._log_time_ms = log_time_ms
+        self._log_time_ms = standing.clocks.now_ms
         self._apply_soon = apply_soon
 
         self.run_soon = DeferredCall(loop, self.run)

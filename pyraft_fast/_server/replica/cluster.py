@@ -54,7 +54,7 @@ class ClusterSubsystem(Subsystem):
             host, loop, context.link, agreement.versions, owner.update_serving, system
         )
 
-        standing = Standing(
+        standing = self.standing = Standing(
             context.state,
             self.roles,
             self.clocks,

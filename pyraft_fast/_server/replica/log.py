@@ -75,11 +75,9 @@ class LogSubsystem(Subsystem):
             agreement.dispatch_table,
             paths.proposer,
             paths.read_queue,
-            context.senders_to_flush,
             membership_changed=owner.members_applied,
             running_digest=checks.monitor.running_digest,
-            foreign=versions.chooser.foreign,
-            has_others=lambda: versions.announcer.has_others,
+            versions=versions,
             system=system,
             results=results,
         )

@@ -48,19 +48,15 @@ class MachineSubsystem(Subsystem):
         self.watchdog = Watchdog(host, settings, system, writes, reads, self.supervisor.clear_mark)
 
         self.driver = MachineWriteDriver(
-            host,
             context.loop,
             system,
-            context.state,
+            cluster.standing,
             paths.pipeline,
-            paths.proposer,
             log.applier,
             paths.reader,
             self.supervisor,
-            agreement.versions.announcer.rollout,
             make_failure=agreement.dispatch_table.make_failure,
             may_execute=cluster.availability.may_compute,
-            log_time_ms=cluster.clocks.now_ms,
             apply_soon=resume_log,
         )
         self.leader_watch = LeaderWatch(

@@ -91,12 +91,11 @@ class _ReplayApplier(Applier):
             service.replica.agreement.dispatch_table,
             service.replica.paths.proposer,
             service.replica.paths.read_queue,
-            service.replica.context.senders_to_flush,
             lambda: None,  # the callback for a change of members
             running_digest,
         )
         self.incarnation = NO_NODE
-        self._versions = service.replica.agreement.versions
+        self._program_versions = service.replica.agreement.versions
         self.missing: Counter[str] = Counter()
         self.system_command_count = 0
 
@@ -105,16 +104,21 @@ class _ReplayApplier(Applier):
         return dict(self._dispatch_table.failures)
 
     def changed(self) -> list[str]:
-        return sorted(self._versions.chooser.accepted.keys() & self._versions.chooser.used.keys())
+        return sorted(
+            self._program_versions.chooser.accepted.keys()
+            & self._program_versions.chooser.used.keys()
+        )
 
     def surely_edited(self) -> list[str]:
-        return [key for key in self.changed() if key in self._versions.chooser.surely_edited]
+        return [
+            key for key in self.changed() if key in self._program_versions.chooser.surely_edited
+        ]
 
     def superseded(self) -> list[str]:
-        offers = self._versions.announcer.mine.offers
+        offers = self._program_versions.announcer.mine.offers
         return [
             key
-            for key, version in sorted(self._versions.chooser.used.items())
+            for key, version in sorted(self._program_versions.chooser.used.items())
             if any(offer.version > version for offer in offers.get(key, ()))
         ]
 

@@ -45,15 +45,14 @@ def applier_of(
     answered: bool = False,
 ) -> Applier:
     host: Any = SimpleNamespace(store=Store(), data_lock=None)
-    waiting: Any = SimpleNamespace(idle=proposer)
+    waiting: Any = SimpleNamespace(idle=proposer, senders_to_flush=[object()] if answered else [])
     reading: Any = SimpleNamespace(idle=gate)
     rows: Any = SimpleNamespace(
         stopwatch=Stopwatch(), executor=None, command_stats={}, value_filter=None
     )
-    dirty: list[Any] = [object()] if answered else []
     system = System(monotonic=processor.monotonic, yield_cpu=processor.sched_yield)
     track = RunningDigest(mode, host.store)
-    return Applier(host, rows, waiting, reading, dirty, lambda: None, track, system=system)
+    return Applier(host, rows, waiting, reading, lambda: None, track, system=system)
 
 
 def run(applier: Applier, processor: Processor, seconds: float) -> int:
