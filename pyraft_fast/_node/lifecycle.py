@@ -493,7 +493,7 @@ class Lifecycle(DataView):
         ends_for_all = run.ends_for_all or sharing.has_ended_for_all
 
         # If a worker merely exited, its master would replace it. So we end the master.
-        if ends_for_all and sharing.is_worker and end_master():
+        if ends_for_all and sharing.is_server_child and end_master():
             self.log_info("the web server ends with its node")
         elif run.ends_on_sigterm and (ends_for_all or self._exit.status):
             # End only this process. If the failure was its own, another may take the node over.

@@ -35,7 +35,7 @@ cdef class Front:
     cdef public Proposer proposer
     cdef public object retry_later
     cdef public object calls
-    cdef public dict clients, workers
+    cdef public dict clients, processes
     cdef public Py_ssize_t clients_max
     cdef public object memory
     cdef public object limits

@@ -92,7 +92,7 @@ class Front:
         self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
 
         self.clients: dict[int, Client] = {}  # by id; see also `connection.connections_of`
-        self.workers: dict[ProcessClient, None] = {}  # a web server's other workers
+        self.processes: dict[ProcessClient, None] = {}  # a web server's other workers
         self.held: dict[Client, None] = {}  # see `hold`
         self.monitors: dict[Client, None] = {}
         self.promised: dict[Key, int] = {}  # by key: blocked commands whose pop is in flight
@@ -206,7 +206,7 @@ class Front:
         senders: list[Requester | Client | ProcessClient] = [
             *self.proposer.senders_to_flush,
             *self.clients.values(),
-            *self.workers,
+            *self.processes,
         ]
         for sender in senders:
             sender.drop_replies(error)
@@ -244,8 +244,8 @@ class Front:
 
     def close_clients(self) -> None:
         """Flush and close all connections."""
-        for worker in list(self.workers):
-            worker.close()
+        for process in list(self.processes):
+            process.close()
         for client in list(self.clients.values()):
             client.close_now()
 
@@ -257,5 +257,5 @@ class Front:
         with open(os.devnull, "rb") as null:
             for client in self.clients.values():
                 client.release_socket(null.fileno())
-            for worker in self.workers:
-                os.dup2(null.fileno(), worker.fd, inheritable=False)
+            for process in self.processes:
+                os.dup2(null.fileno(), process.fd, inheritable=False)

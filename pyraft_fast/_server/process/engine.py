@@ -95,12 +95,12 @@ class Engine:
         """Get the folder's lock from `duplicate`, whose owner holds it. None undoes that."""
         self._borrowed_lock = duplicate
 
-    def accept_workers(self, port: ProcessPort) -> None:
-        """Also serve a web server's other workers, at each start until `close_worker_port`."""
+    def open_process_port(self, port: ProcessPort) -> None:
+        """Also serve a web server's other workers, at each start until `close_process_port`."""
         self.process_port = port
 
-    def close_worker_port(self) -> None:
-        """Close the socket that `accept_workers` was given, if any."""
+    def close_process_port(self) -> None:
+        """Close the socket that `open_process_port` was given, if any."""
         if self.process_port is not None:
             self.process_port.listener.close()
             self.process_port = None

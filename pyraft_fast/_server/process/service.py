@@ -205,7 +205,7 @@ class NodeService:
         self.stopped = Future(("stop",))
         self.is_cluster_stopping = False
         self.ports: Ports | None = None
-        self._worker_port: ProcessPort | None = None
+        self._process_port: ProcessPort | None = None
         self._stop: ShutdownSequence | None = None
 
     def start(
@@ -217,7 +217,7 @@ class NodeService:
         """Start consensus. Clients are served once the data are loaded."""
         self._listener = listener
         self._others = others
-        self._worker_port = process_port
+        self._process_port = process_port
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
         loop.run_first(self.replica.paths.output.send)  # since any callback may be slow
@@ -273,8 +273,8 @@ class NodeService:
         self.startup_access.begin()
         self._open_ports()
         if self.ports is not None:  # otherwise `_open_ports` has failed the start
-            if self._worker_port is not None:
-                listener, admits = self._worker_port
+            if self._process_port is not None:
+                listener, admits = self._process_port
                 connect = partial(
                     ProcessConnection,
                     self.front,

@@ -199,7 +199,7 @@ class ShutdownSequence:
         if now >= self._silent_at:
             self._front.close_clients()
 
-        has_connections = bool(self._front.clients or self._front.workers)
+        has_connections = bool(self._front.clients or self._front.processes)
         if has_connections and now < self._silent_at + UNREAD_SECONDS_MAX:
             self._loop.call_later(POLL_SECONDS, self._close)
             return

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS
-from pyraft_fast._server.shared_node.pinned_folder import RECORDS_PREFIX
+from pyraft_fast._server.shared_node.pinned_folder import PINS_PREFIX
 from pyraft_fast._storage.names import is_node_file
 
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
@@ -93,7 +93,7 @@ def _watchable_path(file: object) -> str:
         path = os.path.abspath(os.fsdecode(file))
     except OSError:  # the working directory is gone
         return ""
-    if f"/{RECORDS_PREFIX}" in path:
+    if f"/{PINS_PREFIX}" in path:
         # Every new worker rewrites this file of `pinned_folder`, which is no new release.
         return ""
     return "" if path.endswith(".pyc") or f"{path}/".startswith(SYSTEM_FOLDERS) else path
@@ -243,12 +243,12 @@ class LoadedFiles:
                     if entry.is_symlink() and (target := os.path.realpath(entry)) in targets:
                         self._links[entry.path] = target
 
-    def changed_for(self, worker: CodeStamp) -> str:
+    def changed_for(self, stamp: CodeStamp) -> str:
         """Return a path that a worker would find changed, or "" if there is none.
 
         A worker that has started before this process cannot have newer files, and always gets "".
         """
-        if worker.taken_at < self._began_at:
+        if stamp.taken_at < self._began_at:
             return ""
 
         for path, version in self._versions.copy().items():

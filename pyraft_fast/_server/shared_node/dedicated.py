@@ -70,11 +70,11 @@ class Request(NamedTuple):
     folder: str
     nid: str
     server_pid: int
-    worker_pid: int
+    sender_pid: int
     # Another process of this server has run the node before. A worker sets this when it launches a
     # process, and a successor keeps the default.
     is_takeover: bool = True
-    worker_variables: Sequence[str] = ()  # environment variables that differ from worker to worker
+    process_variables: Sequence[str] = ()  # environment variables that differ from worker to worker
 
     @classmethod
     def decode(cls, line: bytes | str) -> Request:

@@ -25,11 +25,11 @@ HOLD_SECONDS: Final = 1.5  # the time that a server gets to end after its last w
 
 
 async def prepare_for_exit(
-    engine: Engine, worker_pids: Collection[int], hang_up: Callable[[], None]
+    engine: Engine, pids: Collection[int], hang_up: Callable[[], None]
 ) -> None:
     """Call `hang_up` once the node may be killed. Cancel this if another worker arrives.
 
-    `hang_up` closes the last worker's connection, which lets it exit. `worker_pids` are the workers
+    `hang_up` closes the last worker's connection, which lets it exit. `pids` are the workers
     that have left the node. The server ends only when all of them have exited, so we keep the
     handlers' writes waiting until then. The last one to leave need not be the slowest.
     """
@@ -41,7 +41,7 @@ async def prepare_for_exit(
             await value_of(engine.requests.save_for_next_release())
         hang_up()
 
-        while any(map(is_running, worker_pids)):
+        while any(map(is_running, pids)):
             await asyncio.sleep(POLL_SECONDS)
         await asyncio.sleep(HOLD_SECONDS)
     finally:

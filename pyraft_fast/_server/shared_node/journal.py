@@ -131,9 +131,9 @@ class Journal:
 
         feed = self._machines.feed
         feed.attach(self)
-        # `records` has every change after the position `missing`. A position is a log index
-        # (`r.entry` below), and the place of a change within that log entry (`r.place`).
-        missing, records = feed.history()
+        # `history` has every change after the position `missing`. A position is a log index
+        # (`one.entry` below), and the place of a change within that log entry (`one.place`).
+        missing, history = feed.history()
 
         # Flush before copying, so that no change that is in the copy is also sent after it.
         self.flush()
@@ -164,7 +164,9 @@ class Journal:
                 items = zip(names, values, strict=True)
                 for piece in _pieces([name, ends.get(name), value] for name, value in items):
                     yield frame("items", title, piece)
-            rows = ([r.entry, r.place, r.view.store_name, r.name, r.stored] for r in records)
+            rows = (
+                [one.entry, one.place, one.view.store_name, one.name, one.stored] for one in history
+            )
             for piece in _pieces(rows):
                 yield frame("history", piece)
             yield loaded

@@ -82,12 +82,12 @@ class Mirror:
                 parts.update({part.store_name: part for part in own})
 
         rows, self._history = self._history, []
-        records = [
+        history = [
             BufferedChange(entry, place, parts[title], name, stored)
             for entry, place, title, name, stored in rows
             if title in parts
         ]
-        self._machines.feed.restore((missing[0], missing[1]), records)
+        self._machines.feed.restore((missing[0], missing[1]), history)
         self.cluster, self.is_loaded = cluster, True
 
     def update(

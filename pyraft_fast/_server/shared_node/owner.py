@@ -34,7 +34,7 @@ CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
 # The reasons for which the readiness probe fails during a reload.
 REPLACING: Final = "a new process is importing the program, and will take over the node"
 OVERLAPPING: Final = "the web server has workers of a newer release; it may be reloading"
-NO_WORKERS: Final = "the web server has no workers; it may be reloading"
+NO_PROCESSES: Final = "the web server has no workers; it may be reloading"
 
 
 class Owner:
@@ -83,16 +83,16 @@ class Owner:
     def admit(self, client: ClientChannel, code: CodeStamp, request: Request | None) -> bool:
         """Whether a new client may use this node. If it has newer code, the node will move."""
         if self._succession is not None:
-            worker = self._succession.meet(code, request)
+            process = self._succession.meet(code, request)
 
             # A child that this process has forked is a client too, but no worker. We know it by its
             # lack of a `Request`. A client with a newer release counts even without one: that
             # release may have turned `dedicated` off, and we must then stop so that a worker
             # can take over.
-            if request is not None or worker.change:
-                client.worker = worker
+            if request is not None or process.change:
+                client.process = process
                 self._end_farewell()
-            return not worker.change
+            return not process.change
 
         if not self._is_newer(code):
             return True
@@ -106,7 +106,7 @@ class Owner:
         if self._succession is not None:
             # If a successor is waiting, all clients must leave the lock to it. Otherwise, a client
             # is outdated if it started before the first worker with a newer release.
-            newer = [one.started_at for one in self.clients if one.worker and one.worker.change]
+            newer = [one.started_at for one in self.clients if one.process and one.process.change]
             return self._succession.has_successor or started_at < min(newer, default=0.0)
         return self._newer_code is not None and started_at < self._newer_code.taken_at
 
@@ -118,20 +118,20 @@ class Owner:
         """
         if self._succession is None or self.is_leaving:
             return
-        workers = self._workers()
-        self._succession.follow(workers)
+        processes = self._processes()
+        self._succession.follow(processes)
 
         if self._succession.is_due.is_set():
             self.engine.status.report_reload(REPLACING)
-        elif any(worker.change for worker in workers):
+        elif any(process.change for process in processes):
             self.engine.status.report_reload(OVERLAPPING)
-        elif workers:
+        elif processes:
             self.engine.status.report_reload("")
         else:
-            self.engine.status.report_reload(NO_WORKERS)
+            self.engine.status.report_reload(NO_PROCESSES)
 
-    def _workers(self) -> list[ConnectedProcess]:
-        return [client.worker for client in self.clients if client.worker and not client.is_done]
+    def _processes(self) -> list[ConnectedProcess]:
+        return [client.process for client in self.clients if client.process and not client.is_done]
 
     def report(self) -> None:
         """Update and send the node's status now, and regularly as long as there are clients."""
@@ -144,7 +144,7 @@ class Owner:
         # Forget a worker soon after its exit, because another process may get its pid.
         self._exiting_pids = set(filter(is_running, self._exiting_pids))
         if self._succession is not None:
-            self._succession.check_worker_variables()
+            self._succession.check_process_variables()
             self.note_reload()
 
         status = {
@@ -172,9 +172,9 @@ class Owner:
         if self.resign_if_unused():
             return  # The client stays connected until the node has stopped.
 
-        if client.worker is not None:
+        if client.process is not None:
             self._exiting_pids.add(client.pid)
-        if client.worker is None or self._workers():
+        if client.process is None or self._processes():
             client.hang_up()
             return
 
@@ -230,7 +230,7 @@ class ClientChannel(Channel):
         self.started_at = 0.0  # by its `CodeStamp`
         self._is_refused = False  # it has newer code, so it must wait for the next owner
         self.pid = 0
-        self.worker: ConnectedProcess | None = None  # set for the workers of a dedicated node
+        self.process: ConnectedProcess | None = None  # set for the workers of a dedicated node
         self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:
@@ -274,14 +274,14 @@ class ClientChannel(Channel):
 
     def on_waiting(self) -> None:
         """Note that a newer worker needs the node now, which starts the replacement."""
-        if self.worker is not None and self.worker.change:
-            self.worker.release_age = ReleaseAge.WAITING
+        if self.process is not None and self.process.change:
+            self.process.release_age = ReleaseAge.WAITING
             self._owner.note_reload()
 
     def on_superseded(self) -> None:
         """Note that a worker has an older release than ours, which only it can know."""
-        if self.worker is not None and not self.worker.change:
-            self.worker.release_age = ReleaseAge.OLDER
+        if self.process is not None and not self.process.change:
+            self.process.release_age = ReleaseAge.OLDER
             self._owner.note_reload()
 
     def on_catch_up(self, number: int) -> None:

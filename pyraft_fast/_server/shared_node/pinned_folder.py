@@ -10,7 +10,7 @@ So the first worker records the node's real folder, and later workers use that o
 start would not help: gunicorn would exit, and its supervisor would start it in the empty folder.
 
 The old workers may all be gone before a new one has imported the program, and the server's first
-process usually runs none of our code. The record is therefore a temporary file. Nobody is left to
+process usually runs none of our code. This *pin* is therefore a temporary file. Nobody is left to
 delete it when the server ends, so the next server does that.
 """
 
@@ -32,7 +32,7 @@ from pyraft_fast._runtime.platform import is_running, start_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._storage.names import nids
 
-RECORDS_PREFIX: Final = "pyraft-fast-servers-"  # of the folder with one user's records
+PINS_PREFIX: Final = "pyraft-fast-servers-"  # of the folder with one user's pins
 
 
 def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
@@ -40,8 +40,8 @@ def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
 
     If the settings lead somewhere else, this logs an error that names both folders.
     """
-    # If the server's first process starts the node, no record is needed: it has no workers, or they
-    # inherit its node by a fork, as with gunicorn's `--preload`. And records go by the node's
+    # If the server's first process starts the node, no pin is needed: it has no workers, or they
+    # inherit its node by a fork, as with gunicorn's `--preload`. And pins go by the node's
     # address, which identifies no node if its port is 0 (any free port).
     if server_pid == os.getpid() or not settings.port:
         return
@@ -59,7 +59,7 @@ def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
         return
 
     try:
-        _write_record(_record_path(settings, server_pid), configured)
+        _write_pin(_pin_path(settings, server_pid), configured)
     except OSError as error:
         node.log_warn(
             f"cannot record the node's folder, so a reload could change it: {error}. Set TMPDIR to "
@@ -69,16 +69,16 @@ def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
 
 def folder_in_server(settings: Settings, server_pid: int) -> str:
     """The real path of the folder in which the server has this node's data, or should put them."""
-    with contextlib.suppress(OSError, ValueError):  # There is no record, or the folder is gone.
-        writer_pid, folder = json.loads(_record_path(settings, server_pid).read_bytes())
+    with contextlib.suppress(OSError, ValueError):  # There is no pin, or the folder is gone.
+        writer_pid, folder = json.loads(_pin_path(settings, server_pid).read_bytes())
         # A process that starts its node again in another folder does that on purpose, so it ignores
-        # its own record. A folder in which no node has files (`nids`) is ignored too.
+        # its own pin. A folder in which no node has files (`nids`) is ignored too.
         if writer_pid != os.getpid() and nids(os.listdir(folder)):
             return os.path.realpath(str(folder))
     return os.path.realpath(settings.folder)
 
 
-def _record_path(settings: Settings, server_pid: int) -> Path:
+def _pin_path(settings: Settings, server_pid: int) -> Path:
     """The file for one node of one server. Raises OSError."""
     # Tests that each run a server with multiprocessing look like the workers of one server, but
     # must not inherit each other's data.
@@ -86,13 +86,13 @@ def _record_path(settings: Settings, server_pid: int) -> Path:
     # The server's start time tells it from an earlier one with the same pid.
     identity = ascii([start_of(server_pid), settings.addr, test])
     digest = hashlib.sha256(identity.encode()).hexdigest()
-    return _records_folder(tempfile.gettempdir(), os.geteuid()) / f"{server_pid}-{digest}"
+    return _pins_folder(tempfile.gettempdir(), os.geteuid()) / f"{server_pid}-{digest}"
 
 
 @cache
-def _records_folder(parent: str, uid: int) -> Path:
+def _pins_folder(parent: str, uid: int) -> Path:
     """Make a folder that only this user can write. Raises OSError."""
-    folder = Path(parent, f"{RECORDS_PREFIX}{uid}")
+    folder = Path(parent, f"{PINS_PREFIX}{uid}")
     folder.mkdir(mode=0o700, exist_ok=True)
     found = folder.lstat()
     is_private = found.st_uid == uid and not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
@@ -106,13 +106,13 @@ def _records_folder(parent: str, uid: int) -> Path:
     return folder
 
 
-def _write_record(path: Path, folder: str) -> None:
-    """Replace a record atomically, and delete those of servers that have ended. Raises OSError."""
+def _write_pin(path: Path, folder: str) -> None:
+    """Replace a pin atomically, and delete those of servers that have ended. Raises OSError."""
     draft = path.with_suffix(f".{os.getpid()}")
     draft.write_text(json.dumps([os.getpid(), folder]))
     draft.replace(path)
 
-    for record in path.parent.iterdir():
-        pid = record.name.partition("-")[0]
+    for pin in path.parent.iterdir():
+        pid = pin.name.partition("-")[0]
         if pid.isdecimal() and not is_running(int(pid)):
-            record.unlink(missing_ok=True)
+            pin.unlink(missing_ok=True)

@@ -167,7 +167,7 @@ class SharedNode:
         return self._lock_fd < 0
 
     @property
-    def is_worker(self) -> bool:
+    def is_server_child(self) -> bool:
         """Whether this is neither the first process of its server, nor a dedicated one."""
         return self._assignment is None and os.getpid() != self._server_pid
 
@@ -208,7 +208,7 @@ class SharedNode:
                 folder=self._folder,
                 nid=self._node.nid,
                 server_pid=self._server_pid,
-                worker_pid=os.getpid(),
+                sender_pid=os.getpid(),
             )
 
         startup.make_folder(self._folder)
@@ -341,7 +341,7 @@ class SharedNode:
         engine.borrow_lock(lambda: os.dup(self._lock_fd))
         try:
             for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
-            engine.accept_workers(ProcessPort(for_calls, family.is_trusted))
+            engine.open_process_port(ProcessPort(for_calls, family.is_trusted))
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
             # Without sockets, a worker can still use the node itself. A dedicated process would be
@@ -413,7 +413,7 @@ class SharedNode:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
         if self._engine.process_port is not None:
             rendezvous.remove(self._folder, calls_socket_name(self._node.nid))
-            self._engine.close_worker_port()
+            self._engine.close_process_port()
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
         # The feed's listener is our `Journal`, which has passed changes on to the mirrors.
@@ -694,7 +694,7 @@ class SharedNode:
 
         # Our copies would keep the folder locked and the connections open after the parent's death.
         fds = self._socket_descriptors()
-        self._engine.close_worker_port()
+        self._engine.close_process_port()
         forks.release(fds)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)

@@ -78,15 +78,15 @@ class Succession:
         self._node = node
         self._own = own
         self._files = files
-        self._worker_variables = set(own.worker_variables)
-        # The requests that `check_worker_variables` compares, by pid. Further workers of our
+        self._process_variables = set(own.process_variables)
+        # The requests that `check_process_variables` compares, by pid. Further workers of our
         # release are added only while there are worker variables.
-        self._workers = {own.worker_pid: own}
+        self._processes = {own.sender_pid: own}
         # When the workers last differed in all worker variables.
         self._disagreed_at = time.monotonic()
         self._next: Request | None = None  # for the successor; None leaves the node to a worker
         self._has_met_launcher = False  # the worker that `own` came from has connected
-        self._is_for_newer_worker = False  # the replacement is due because of a newer worker
+        self._is_for_newer_process = False  # the replacement is due because of a newer worker
         # The youngest worker so far has a newer release. The owner's status passes this on, and so
         # our own workers learn that they are old.
         self.is_superseded = False
@@ -105,103 +105,103 @@ class Succession:
             self._youngest_at = code.taken_at
 
         if not change and request is not None:
-            self._has_met_launcher |= request.worker_pid == self._own.worker_pid
-            if self._worker_variables:
-                self._workers[request.worker_pid] = request
+            self._has_met_launcher |= request.sender_pid == self._own.sender_pid
+            if self._process_variables:
+                self._processes[request.sender_pid] = request
         return ConnectedProcess(
             request, ReleaseAge.NEWER if change else ReleaseAge.SAME, change, time.monotonic()
         )
 
-    def follow(self, workers: Sequence[ConnectedProcess]) -> None:
+    def follow(self, processes: Sequence[ConnectedProcess]) -> None:
         """Begin or call off a replacement. Call this regularly, and when the workers change."""
-        ages = {worker.release_age for worker in workers}
-        newer = [worker for worker in workers if worker.change]
+        ages = {process.release_age for process in processes}
+        newer = [process for process in processes if process.change]
         if newer:
-            newest = max(newer, key=lambda worker: worker.joined_at)
+            newest = max(newer, key=lambda process: process.joined_at)
             is_overdue = time.monotonic() > newest.joined_at + OVERLAP_SECONDS_MAX
             if ReleaseAge.WAITING in ages or ReleaseAge.SAME not in ages or is_overdue:
-                self._is_for_newer_worker = True
+                self._is_for_newer_process = True
                 self._replace(newest.change, newest.request)
-        elif ReleaseAge.SAME in ages and self._is_for_newer_worker:
+        elif ReleaseAge.SAME in ages and self._is_for_newer_process:
             # The newer workers have gone, and ours are still here: the reload was given up. A
-            # replacement from `check_worker_variables` must go on, although its workers count as
+            # replacement from `check_process_variables` must go on, although its workers count as
             # SAME, and so we test the flag.
-            self._is_for_newer_worker = False
+            self._is_for_newer_process = False
             self.is_due.clear()
         elif ages == {ReleaseAge.OLDER} and not self.is_due.is_set():
             # Right after our start, old workers may just have reconnected faster than the new one.
-            is_expected = not self._has_met_launcher and is_running(self._own.worker_pid)
+            is_expected = not self._has_met_launcher and is_running(self._own.sender_pid)
             if not is_expected:
                 self._node.log_warn("no worker of this release is left, so an older one takes over")
                 self._next = None
                 self.is_due.set()
 
-    def check_worker_variables(self) -> None:
+    def check_process_variables(self) -> None:
         """Replace this process if all workers have come to agree on a variable, and we differ.
 
         Suppose an operator reloads with RATE=5, and a second later with RATE=6. The workers seem to
         have started together, so RATE is taken for a worker variable. Once all of them have 6, we
         know that it was a new setting. Call this regularly.
         """
-        if not self._worker_variables:
+        if not self._process_variables:
             return
-        for pid in [*self._workers]:
+        for pid in [*self._processes]:
             if not is_running(pid):
-                del self._workers[pid]
+                del self._processes[pid]
 
-        workers = [*self._workers.values()]
+        processes = [*self._processes.values()]
         agreed = {
             name
-            for name in self._worker_variables
-            if len({worker.interpreter.environment.get(name) for worker in workers}) == 1
+            for name in self._process_variables
+            if len({process.interpreter.environment.get(name) for process in processes}) == 1
         }
         if not agreed:
             self._disagreed_at = time.monotonic()
             return
-        if len(workers) == 1 and time.monotonic() < self._disagreed_at + ALONE_SECONDS_MIN:
+        if len(processes) == 1 and time.monotonic() < self._disagreed_at + ALONE_SECONDS_MIN:
             return
 
         # All workers have the same values for `agreed`, so one can stand for them all.
-        if names := sorted(agreed & self._differences(workers[-1])):
-            self._worker_variables.difference_update(names)
-            self._replace(f"the environment variable {names[0]}", workers[-1])
+        if names := sorted(agreed & self._differences(processes[-1])):
+            self._process_variables.difference_update(names)
+            self._replace(f"the environment variable {names[0]}", processes[-1])
 
     def _replace(self, changed: str, request: Request | None) -> None:
         """Ask the main thread for a replacement, unless one is due. `changed` is for the log."""
         if self.is_due.is_set():
             return
         self._node.log_info(f"{changed} has changed, so a new process takes over the node")
-        self._next = request and request._replace(worker_variables=sorted(self._worker_variables))
+        self._next = request and request._replace(process_variables=sorted(self._process_variables))
         self.is_due.set()
 
-    def _changed_directory(self, worker: Request) -> str:
-        is_later = worker.code.taken_at > self._own.code.taken_at
-        if is_later and worker.interpreter.directory != self._own.interpreter.directory:
+    def _changed_directory(self, process: Request) -> str:
+        is_later = process.code.taken_at > self._own.code.taken_at
+        if is_later and process.interpreter.directory != self._own.interpreter.directory:
             return "the working directory"
         return ""
 
-    def _differences(self, worker: Request) -> set[str]:
+    def _differences(self, process: Request) -> set[str]:
         """Return the names of the environment variables in which a worker differs from us."""
-        ours, theirs = self._own.interpreter.environment, worker.interpreter.environment
+        ours, theirs = self._own.interpreter.environment, process.interpreter.environment
         return {name for name, _ in ours.items() ^ theirs.items()}
 
-    def _changed_variable(self, worker: Request) -> str:
+    def _changed_variable(self, process: Request) -> str:
         """Describe a variable that shows a new release, or return "". May add worker variables."""
         own = self._own
-        names = sorted(self._differences(worker) - self._worker_variables)
+        names = sorted(self._differences(process) - self._process_variables)
         if not names:
             return ""
 
         # Any of a server's first workers may win the lock, so a sibling can be older than ours.
         # After a takeover, however, an older worker may belong to the release before.
-        later_seconds = worker.code.taken_at - own.code.taken_at
+        later_seconds = process.code.taken_at - own.code.taken_at
         earlier_seconds_max = 0.0 if own.is_takeover else SIBLING_SECONDS_MAX
         has_started_together = -earlier_seconds_max < later_seconds < SIBLING_SECONDS_MAX
-        if has_started_together and is_running(own.worker_pid):
+        if has_started_together and is_running(own.sender_pid):
             # This looks like a sibling of the worker that `own` came from. If that one had ended,
             # this could be its replacement in a quick reload. Differences between siblings must not
             # count, or a worker's number would restart the node for every worker.
-            self._worker_variables.update(names)
+            self._process_variables.update(names)
             self._node.log_warn(
                 f"workers that started together differ in {', '.join(names)}, so the node ignores "
                 "that until they agree"

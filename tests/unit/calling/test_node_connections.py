@@ -48,7 +48,7 @@ def worker(owner):
 
 
 def connections(owner):
-    return len(owner.engine.thread.service.front.workers)
+    return len(owner.engine.thread.service.front.processes)
 
 
 def test_the_callers_own_thread_reads_the_answer(worker, monkeypatch):

@@ -32,7 +32,7 @@ COMMANDS: Final = Commands("server")
 SHOWN_WORDS_MAX: Final = 128
 SHOWN_LENGTH_MAX: Final = 1024  # of a word
 SLOWLOG_SHOWN: Final = 10
-WORKER: Final = "unix:worker"  # libraries parse this address as that of a Unix socket
+OTHER_PROCESS: Final = "unix:worker"  # libraries parse this address as that of a Unix socket
 EVENT: Final = "command"  # the only one of Redis' latency events that we record
 NOTHING_SLOW: Final = (
     "No slow commands were recorded. LATENCY records those that take at least "
@@ -213,7 +213,7 @@ def show(connection: Connection, words: list[str]) -> None:
 def show_process_call(front: Front, target: int, words: Words) -> None:
     """Send the command of a web server's worker to all monitors, without a RAFT.ONCE envelope."""
     # A positive target names no database, and is shown as database 0.
-    _show(front, min(target, 0), WORKER, unwrapped(words))
+    _show(front, min(target, 0), OTHER_PROCESS, unwrapped(words))
 
 
 def show_own_call(front: Front, words: Words) -> None:
@@ -222,7 +222,7 @@ def show_own_call(front: Front, words: Words) -> None:
     One worker of a web server runs the node. Without this, a monitor would see the calls of all
     workers but that one.
     """
-    if not front.workers or source_of(words) is not PROGRAM:
+    if not front.processes or source_of(words) is not PROGRAM:
         return
     # The ZooKeeper port serves its clients by calling a machine. Those calls may hold passwords.
     if not unwrapped(words)[0].startswith("zookeeper."):

@@ -181,7 +181,7 @@ class DirectReads:
         if state.is_ending() or not state.started.done() or self._front.calls.held:
             return False
         # MONITOR shows the program's calls if workers share the node, and needs the serving thread.
-        if self._front.monitors and self._front.workers:
+        if self._front.monitors and self._front.processes:
             return False
 
         gate = self._gate

@@ -6,7 +6,7 @@ from pyraft_fast._server.dispatch.requester cimport Requester
 
 
 cdef class ProcessCall(Call):
-    cdef ProcessConnection worker
+    cdef ProcessConnection process
     cdef object number
     cdef bint is_typed
 

@@ -76,10 +76,10 @@ class ProcessCall(Call):
     """A call from a worker. Most need no future of their own, so `interest` makes one on demand."""
 
     def __init__(
-        self, worker: ProcessConnection, number: int, words: list[Any], target: int
+        self, process: ProcessConnection, number: int, words: list[Any], target: int
     ) -> None:
         Call.__init__(self, words, target, NO_FUTURE)
-        self.worker = worker
+        self.process = process
         self.number = number
         self.is_remote = True
         self.is_typed = False  # a call to a machine, whose answer is plain data
@@ -95,7 +95,7 @@ class ProcessCall(Call):
             self.interest().follow(value, late_answer)
             self.future.add_serving_callback(self._unblocked)
         else:
-            self.worker.reply(self, value)
+            self.process.reply(self, value)
 
     def _unblocked(self, future: Future) -> None:
         value = future.value
@@ -106,7 +106,7 @@ class ProcessCall(Call):
                 future.get(0)
             except RaftException as raised:
                 value = raised
-        self.worker.reply_from_any_thread(self, value)
+        self.process.reply_from_any_thread(self, value)
 
 
 class ProcessConnection(Requester):
@@ -143,11 +143,11 @@ class ProcessConnection(Requester):
             return
         self._transport = transport
         self.fd = connection.fileno()
-        self._front.workers[self] = None
+        self._front.processes[self] = None
 
     def connection_lost(self, error: Exception | None) -> None:
         self._transport = None
-        self._front.workers.pop(self, None)
+        self._front.processes.pop(self, None)
         with fatal_errors():
             for call in list(self._calls.values()):
                 call.interest().abandon()
