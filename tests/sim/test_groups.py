@@ -12,7 +12,7 @@ from pyraft_fast._server.groups.agent import Agent
 from pyraft_fast._server.groups.edits import EditRecorder
 from pyraft_fast._server.groups.moves import Moves
 from pyraft_fast._server.groups.router import DirtyKeys, Router
-from pyraft_fast._server.process.groups import GroupNode
+from pyraft_fast._server.process.service import NodeService
 from tests.sim.groups import GroupPair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
@@ -42,7 +42,7 @@ BUGS = {
     "the source thaws by itself": (Moves, "do_settle", never_taken),
     "a write that cannot be packed fails": (EditRecorder, "record", EditRecorder._add_write),
     "a lone voter gets slots": (Agent, "_check_voters", lambda *_: None),
-    "only flags keep machines in group 0": (GroupNode, "_retire_machines", lambda _: None),
+    "only flags keep machines in group 0": (NodeService, "retire_machines", lambda _: None),
 }
 
 
@@ -125,9 +125,7 @@ def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
         node = target.state.directory.groups[1].members[0].id
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
-        while not getattr(
-            first.service.replica.agreement.dispatch_table.router.touched, "holds_clients", False
-        ):
+        while not first.service.replica.agreement.dispatch_table.router.holds_clients:
             await asyncio.sleep(0.0001)
         paused = [process for one in target.members() for process in one.pause("both")]
         began = pair.world.now
@@ -147,9 +145,7 @@ def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
         node = pair.groups[1].state.directory.groups[1].members[0].id
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
-        while not getattr(
-            first.service.replica.agreement.dispatch_table.router.touched, "holds_clients", False
-        ):
+        while not first.service.replica.agreement.dispatch_table.router.holds_clients:
             await asyncio.sleep(0.0001)
         second.pause("both")
         began = pair.world.now

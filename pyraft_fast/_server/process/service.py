@@ -22,6 +22,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.acl.renames import translate
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_stopping_all
@@ -56,7 +57,14 @@ from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
+from pyraft_fast.errors import (
+    ClusterDown,
+    ConfigError,
+    RaftException,
+    TryAgain,
+    Uncertain,
+    is_fatal,
+)
 from pyraft_fast.future import Future
 
 QUIET_LOAD_SECONDS: Final = 0.5  # clients of a node that loads for longer get LOADING
@@ -115,6 +123,7 @@ class NodeService:
         # must not match a client there. So each start counts client ids from a random number. They
         # stay below 2^53, so that JavaScript and Lua can hold them exactly.
         last_id = system.new_rng().randrange(2**50, 2**52)
+        renames = host.store.databases.users.renames
         front = self.front = Front(
             loop,
             replica.agreement.dispatch_table,
@@ -122,6 +131,7 @@ class NodeService:
             flush_soon=replica.turn.flush_soon,
             members=self._members,
             last_id=last_id,
+            translate=partial(translate, renames) if renames else None,
         )
         self.direct = DirectReads(front, replica.agreement.dispatch_table, replica.state)
         self.readiness = Readiness(
@@ -161,14 +171,24 @@ class NodeService:
         self._permissions = Permissions(
             front, self.startup_access, replica.log.applier, refuse_stranger=stranger
         )
-        self.grouping = GroupNode(self)  # for keys that are sharded over several Raft groups
+        self.grouping = GroupNode(
+            replica.context,
+            replica.agreement,
+            replica.log,
+            replica.cluster,
+            replica.memory,
+            self.readiness,
+            front,
+            self.waits,
+            owner=self,
+        )
 
         # Handlers reach the clients and the log through these hooks on the store.
         store = host.store
         store.databases.users.attach_log(
             propose=self.grouping.share, catch_up=replica.paths.reader.catch_up
         )
-        store.channels.broadcaster = Fanout(front, replica.log.applier)
+        store.channels.attach_broadcaster(Fanout(front, replica.log.applier))
         tracking = TrackingTable(front, replica.log.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
         has_clients = partial(shared_settings.has_sentinel_clients, store)
@@ -184,9 +204,8 @@ class NodeService:
         self.leader_known_at: float | None = None  # when we last knew a leader
         self.stopped = Future(("stop",))
         self.is_cluster_stopping = False
-        self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
-        self._worker_port: ProcessPort | None = None
+        self._process_port: ProcessPort | None = None
         self._stop: ShutdownSequence | None = None
 
     def start(
@@ -198,7 +217,7 @@ class NodeService:
         """Start consensus. Clients are served once the data are loaded."""
         self._listener = listener
         self._others = others
-        self._worker_port = process_port
+        self._process_port = process_port
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
         loop.run_first(self.replica.paths.output.send)  # since any callback may be slow
@@ -254,8 +273,8 @@ class NodeService:
         self.startup_access.begin()
         self._open_ports()
         if self.ports is not None:  # otherwise `_open_ports` has failed the start
-            if self._worker_port is not None:
-                listener, admits = self._worker_port
+            if self._process_port is not None:
+                listener, admits = self._process_port
                 connect = partial(
                     ProcessConnection,
                     self.front,
@@ -337,7 +356,7 @@ class NodeService:
         replica = self.replica
         out = "this node was removed from the cluster"
         # Apply the committed entries that are still in the ring. The removal may be among them.
-        replica.turn.apply_remaining()
+        replica.apply_remaining()
         is_applied = replica.log.applier.incarnation in replica.log.applier.members.removed
 
         self._is_removed = not self._is_removed
@@ -440,6 +459,16 @@ class NodeService:
             return None
         return self.grouping.share([shared_settings.SHARE, values])
 
+    def retire_machines(self) -> None:
+        """Become what `--group` would have made this node, since only group 0 runs machines."""
+        self.replica.agreement.versions.announcer.retire_machines()
+        self.timers.retire()
+        # The program may have called a machine already. Such calls wait until the node has caught
+        # up, so none has run yet.
+        error = TryAgain("this node has just learned its group; the command was not executed")
+        self.replica.refuse_unsent(error)
+        self.waits.end_all(error)  # or blocking calls would be tried again
+
     # Every second
 
     def refresh_status(self) -> None:
@@ -484,5 +513,36 @@ class NodeService:
             self.state.begin_stop()
             self.startup_access.save()
             self.is_cluster_stopping = self.is_cluster_stopping or is_stopping_all()
-            self._stop = ShutdownSequence(self, self.ports)
+            self._stop = ShutdownSequence(
+                self.replica.context,
+                self.replica,
+                self.replica.log,
+                self.front,
+                self.ports,
+                self.grouping,
+                lambda: self.is_cluster_stopping,
+                self.stopped,
+            )
+            self._refuse_new_commands()
             self._stop.begin(seconds)
+
+    def _refuse_new_commands(self) -> None:
+        if self.ports is not None:
+            self.ports.stop_accepting()
+        self.link.restarts.cancel()  # a pending restart of a crashed consensus process
+        self.waits.end_all(refusal())
+
+        # A node that was removed from the cluster keeps refusing with the error that says so.
+        if self.front.gate.closed is None:
+            self.front.gate.close(refusal())
+
+        # Stop other threads from proposing writes directly. Then retry the commands that were
+        # waiting, so that they meet the closed gate and get their refusal.
+        self.front.proposer.reclaim()
+        self.front.calls.retry()
+        self.front.resume()
+        self.readiness.report()  # tells the other nodes that this one is no longer ready
+
+    @property
+    def writes_last_snapshot(self) -> bool:
+        return self._stop is not None and self._stop.writes_last_snapshot

@@ -54,7 +54,7 @@ class ClusterSubsystem(Subsystem):
             host, loop, context.link, agreement.versions, owner.update_serving, system
         )
 
-        standing = Standing(
+        standing = self.standing = Standing(
             context.state,
             self.roles,
             self.clocks,
@@ -107,3 +107,11 @@ class ClusterSubsystem(Subsystem):
 
     def reset_stats(self) -> None:
         self.events.callbacks.reset_stats()
+
+    def retire(self) -> None:
+        # Consensus can report no more roles, so we clear the role ourselves. That skips the
+        # usual callbacks, such as `on_candidate`, but a leader's program must hear of the loss.
+        before = self.roles.current
+        self.roles.retire()
+        if before.role == "leader":
+            self.events.callbacks.notify("on_leader_lost")

@@ -61,6 +61,7 @@ class LogSubsystem(Subsystem):
         self._settings = context.settings
         self._state = state
         self._checks = checks
+        self._stall = agreement.stall
 
         results = ResultApplier(
             host.store,
@@ -74,11 +75,9 @@ class LogSubsystem(Subsystem):
             agreement.dispatch_table,
             paths.proposer,
             paths.read_queue,
-            context.senders_to_flush,
             membership_changed=owner.members_applied,
             running_digest=checks.monitor.running_digest,
-            foreign=versions.chooser.foreign,
-            has_others=lambda: versions.announcer.has_others,
+            versions=versions,
             system=system,
             results=results,
         )
@@ -106,6 +105,13 @@ class LogSubsystem(Subsystem):
     def runs_replicated(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""
         return self.applier.applying and not self.applier.position & PIGGYBACKED
+
+    def needs_last_snapshot(self) -> bool:
+        """Whether a replay of the log would need the program, and a snapshot can prevent that.
+
+        The node may be stopping for an upgrade, after which its handlers could do something else.
+        """
+        return self.saving.replay_needs_program and self._state.is_whole() and not self._stall
 
     def clear(self) -> None:
         """Drop all data, because only the log and snapshots define them."""
