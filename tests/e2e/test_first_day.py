@@ -347,7 +347,7 @@ def test_a_process_that_the_program_forked_holds_nothing_of_the_node(
         eventually(lambda: told.exists() and told.read_text().endswith("\n"))
         pid, _, answer = told.read_text().partition(" ")
         try:
-            assert "TryAgain('the node is not running" in answer
+            assert "TryAgain('the node is not running" in answer and "client.Client" in answer
             sock.sendall(b"PING\r\n")
             assert sock.recv(10) == b"+PONG\r\n"
             node.kill()

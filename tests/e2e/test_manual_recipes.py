@@ -146,7 +146,10 @@ def test_a_key_is_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Pat
     node.call("flushall")
     assert command("restore", tmp_path / "b", "-i", 1, "--dir", tmp_path / "new")[0] == 0
 
-    with new_node(tmp_path / "new") as restored:
-        with connect(node.port) as live, connect(restored.port, decode_responses=False) as old:
-            exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
+    with (
+        new_node(tmp_path / "new") as restored,
+        connect(node.port) as live,
+        connect(restored.port, decode_responses=False) as old,
+    ):
+        exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
     assert node.call("get", "colour") == "red"

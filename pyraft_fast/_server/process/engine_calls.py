@@ -50,8 +50,8 @@ HANDLER: Final = Caller(is_nested=True)
 CALLS_PER_TURN: Final = 1024  # in-process commands dispatched before sockets are polled again
 NOT_RUNNING: Final = "the node is not running; the command was not executed"
 NOT_STARTED: Final = (
-    f"{NOT_RUNNING}. If another program runs the node, such as a web server, call it through "
-    "pyraft_fast.client.Client"
+    f"{NOT_RUNNING}. If another program runs the node, such as a web server or the parent of a "
+    "fork, call it through pyraft_fast.client.Client"
 )
 
 
@@ -299,7 +299,7 @@ class EngineCalls:
                 return
             if not self._thread.has_run:
                 self._on_early_call()
-            call.finish(TryAgain(NOT_RUNNING if self._thread.has_run else NOT_STARTED))
+            call.finish(TryAgain(NOT_STARTED if self._thread.loop is None else NOT_RUNNING))
 
     def in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
