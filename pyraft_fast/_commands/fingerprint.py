@@ -127,6 +127,19 @@ def is_own_exception(error: BaseException) -> bool:
     return isinstance(error, Exception) and is_program(type(error).__module__, home)
 
 
+def mark_intended(error: BaseException) -> None:
+    """Record that a caller's error stands for an exception of the program's own classes."""
+    vars(error)["_is_intended"] = True
+
+
+def is_intended(error: BaseException) -> bool:
+    """Whether a caller's error is one of the program's own answers, such as `OutOfStock`."""
+    if "_is_intended" in vars(error):
+        return True
+    # Most errors are ours, and this spares them a walk through their frames.
+    return package(type(error).__module__) != "pyraft_fast" and is_own_exception(error)
+
+
 def file_of(module: str) -> str:
     """The file that a module was loaded from, or "".
 

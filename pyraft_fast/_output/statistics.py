@@ -25,6 +25,7 @@ class CommandCounts(Protocol):
 
     calls: int
     failed: int
+    intended: int
     missed: int
     refused: int
     errors: dict[str, int]

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
-from pyraft_fast._commands.fingerprint import is_own_exception
+from pyraft_fast._commands.fingerprint import is_own_exception, mark_intended
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._native._keyspace import DigestedCommand
@@ -153,7 +153,8 @@ class BoundCommand(Signature):
         logs that failure instead, since it knows the name of the write.
         """
         failures = self.failures
-        if not is_own_exception(error):
+        is_own = is_own_exception(error)
+        if not is_own:
             failures[self.name] = failures.get(self.name, 0) + 1
             if failures[self.name] == 1 and not is_timer:
                 logger.warning("handler %r failed", self.name, exc_info=error)
@@ -161,6 +162,8 @@ class BoundCommand(Signature):
         # caller's error can say so.
         has_changes = vars(error).pop(HAS_KEPT_CHANGES, False)
         failure = failure_of_handler(self.name, error, has_changes)
+        if is_own:
+            mark_intended(failure)
         self.stats.fail(failure)
         return failure
 

@@ -16,10 +16,12 @@ cdef class Times:
 cdef class CommandStats:
     cdef public long long calls
     cdef public long long failed
+    cdef public long long intended
     cdef public long long missed
     cdef public long long refused
     cdef public dict errors
     cdef public object latest_error
+    cdef public bint is_latest_intended
     cdef public long long rest
     cdef public Times times
 

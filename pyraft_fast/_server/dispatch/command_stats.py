@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._commands.fingerprint import is_intended
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, text_of
@@ -77,26 +78,34 @@ class CommandStats:
     def reset(self) -> None:
         self.calls = 0
         self.failed = 0  # answered with an error by the handler, or in its place
+        self.intended = 0  # those of the failed calls that raised one of the program's own classes
         self.missed = 0  # answered with nil
         self.refused = 0  # rejected before the handler ran
         self.errors: dict[str, int] = {}  # failed and refused calls, by error code
         self.latest_error = ""
+        self.is_latest_intended = True  # until there is an error that needs attention
         self.rest = 0  # handler runs until the next sample
         self.times.reset()
 
     def fail(self, error: RaftException, count: int = 1) -> None:
         """Count calls that were answered with an error."""
         self.failed += count
-        self._record(error, count)
+        is_answer = is_intended(error)
+        if is_answer:
+            self.intended += count
+        self._record(error, count, is_answer)
 
     def refuse(self, error: RaftException) -> None:
         """Count a call that was rejected."""
         self.refused += 1
-        self._record(error, 1)
+        self._record(error, 1, False)
 
-    def _record(self, error: RaftException, count: int) -> None:
+    def _record(self, error: RaftException, count: int, is_answer: bool) -> None:
         text = text_of(error)
-        self.latest_error = text[:ERROR_LENGTH_MAX]
+        # A steady stream of `OutOfStock` must not hide the message of the one KeyError.
+        if self.is_latest_intended or not is_answer:
+            self.latest_error = text[:ERROR_LENGTH_MAX]
+            self.is_latest_intended = is_answer
         code = str(error.code or text.partition(" ")[0])[:32]
         if code in self.errors or len(self.errors) < CODES_MAX:
             self.errors[code] = self.errors.get(code, 0) + count

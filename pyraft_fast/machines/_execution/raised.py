@@ -18,13 +18,15 @@ from __future__ import annotations
 import contextlib
 import sys
 from base64 import b64decode, b64encode
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Any
 
 import msgspec
 
+from pyraft_fast._commands.fingerprint import is_program, mark_intended, package
 from pyraft_fast.errors import SURELY_NOT, HandlerError, RaftException, ReplyError, TryAgain
+from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._failures import (
     CODE,
@@ -51,6 +53,12 @@ class Raised(msgspec.Struct, array_like=True):
     # The attributes with the program's own types, each as module, class and encoded value.
     # `details` has them too, but pyraft-fast 0.6 looks for them here.
     objects: dict[str, tuple[str, str, bytes]]
+
+
+class _Classes(msgspec.Struct):
+    """The part of `Details` that names an exception's class, and then its bases."""
+
+    classes: list[tuple[str, str]]
 
 
 def _bytes(text: str) -> bytes:
@@ -133,8 +141,27 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
             error._cause_text = read.text
         elif isinstance(raised, RaftException):
             error = raised if _reads_as(raised, line) else _with_text(raised, line, message)
+        if type(error) in (HandlerError, ReplyError):  # other classes speak for themselves
+            module, _ = msgspec.json.decode(sent.details, type=_Classes).classes[0]
+            if _is_programs(module):
+                mark_intended(error)
     vars(error)["_details"] = details if sent.is_shown else ""
     return error  # type: ignore[no-any-return]
+
+
+@lru_cache(maxsize=256)
+def _is_programs(module: str) -> bool:
+    """Whether a module is the program's own. Only the statistics depend on this guess.
+
+    The node that ran the write could tell by the traceback. We go by the packages of the machines.
+    """
+    return any(is_program(module, home) for home in _packages_of(Machine))
+
+
+def _packages_of(machine: type[Machine]) -> Iterator[str]:
+    yield package(machine.__module__)
+    for subclass in machine.__subclasses__():
+        yield from _packages_of(subclass)
 
 
 def _rebuild(details: Details, sent: Raised) -> BaseException:

@@ -32,6 +32,7 @@ def in_steps(command: BoundCommand, read_level: ReadMode, calls: CallQueue) -> B
     def begin(node: object, words: Words) -> Future:
         call = Call(words, command.target, Future(words))
         call.read_mode = read_level
+        command.stats.calls += 1  # the wrapper's own statistics are not listed anywhere
         calls.resume(call, command.as_read(read))  # the gate has admitted it once already
         return call.future
 

@@ -323,12 +323,16 @@ class CallQueue:
         if may_block and call.future.is_abandoned:
             call.finish(None)  # its caller has cancelled, so a popped element would be lost
         elif not (command.write or command.read):
+            stats = command.whole.stats_for(words)
+            stats.calls += 1
             call.finish(handed_out(self.reader.run_alone(call, command, words)))
         elif self.count >= CALLS_MAX or (command.write and self.reader.proposer.flow.is_full):
             # A write normally awaits room in the backlog. It meets a full proposer here if it comes
             # from `held`, or has skipped the backlog in an outage.
             call.finish(too_many_calls())
         else:
+            stats = command.stats_for(words)
+            stats.calls += 1
             added_bytes = self.reader.proposer.added_bytes
             self._queue(call, command)
             if command.write and call.calls is not None:  # unless `_queue` has finished it
@@ -341,6 +345,7 @@ class CallQueue:
         """Run a read or write on behalf of a command that was admitted before.
 
         The call skips the backlog and is never held. During a load, it gets LOADING at once.
+        It is not counted, so a BLPOP is one call however many attempts it takes.
         """
         verdict = self.reader.gate.admit(self._resuming, command, call.words)
         if verdict is None:
@@ -351,8 +356,6 @@ class CallQueue:
     def _queue(self, call: Call, command: BoundCommand) -> None:
         """Pass an admitted call to the reader or the proposer."""
         reader = self.reader
-        stats = command.stats_for(call.words)
-        stats.calls += 1
         call.calls = self
         self.count += 1
         if call.read_mode is None:
