@@ -9,7 +9,7 @@ from typing import Any, Final
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.cluster.roles import callbacks_of, line_of
+from pyraft_fast._server.cluster.roles import REMOVED, callbacks_of, line_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
 
@@ -31,6 +31,7 @@ class Events:
         self._system = system
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
         self._named: list[str] = []  # the members last recorded in `recent`
+        self._leader: str | None = None  # the last one recorded; None before the first
         self._was_down: dict[str, bool] = {}  # for the members that this node has ever heard
 
     def note(self, text: str) -> None:
@@ -40,13 +41,32 @@ class Events:
     def role_changed(self, before: RoleStatus, now: RoleStatus, is_final: bool) -> None:
         """`is_final` is False while the applied log still keeps the node from its new role."""
         if is_final and now.term and (before.role, before.term) != (now.role, now.term):
-            self.note(line_of(now))
             self._host.log_info(line_of(now))
+        if is_final:
+            self._note_leader(now.leader_nid)
+        if now.role == REMOVED and before.role != REMOVED:
+            self.note("this node was removed from the cluster")
         if before.role != now.role:
             for event in callbacks_of(before.role, now.role):
                 self.callbacks.notify(event)
         if now.serving and not before.serving:
             self.callbacks.notify("on_ready")
+
+    def _note_leader(self, nid: str) -> None:
+        """Record a change of the leader.
+
+        The term is left out. The first election after a restart skips up to 255 terms on purpose
+        (`rollback_detector.term_skip`), so terms 3 and 269 may be just two elections apart.
+        """
+        if nid and self._leader is None:
+            self.note(f"node {nid} is the leader")
+        elif nid and nid != self._leader:
+            self.note(f"node {nid} became the leader")
+        elif self._leader and not nid:
+            self.note(f"lost the leader, node {self._leader}")
+        else:
+            return
+        self._leader = nid
 
     def members_changed(self, members: Members) -> None:
         self.callbacks.notify("on_membership")
@@ -70,6 +90,6 @@ class Events:
             if is_down(peer) != before.get(nid, False):
                 self.note(f"node {nid} went down" if is_down(peer) else f"node {nid} came back")
 
-    def snapshot_taken(self, index: int) -> None:
-        self.note(f"wrote a snapshot of entry {index}")
+    def snapshot_taken(self) -> None:
+        """This is no event for the page: one snapshot a second would soon bury a failover."""
         self.callbacks.notify("on_snapshot")

@@ -30,6 +30,7 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import Header
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.cluster.cards import Cards
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.comparer import REPORT_PREFIX
@@ -152,6 +153,7 @@ class Replica:
             self.flush_replies,
         )
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
+        self.cards = Cards(settings.http or "", machines.driver.times, link.send_note, loop.time)
         channels = host.store.channels
         channels.attach_census(Census(loop, channels, self._census_peers, link.send_note))
 
@@ -177,6 +179,7 @@ class Replica:
         for subsystem in checks, paths, cluster, log, memory, agreement, machines:
             subsystem.second_passed(peers)
         self._housekeeping.second_passed()
+        self.cards.second_passed(peers)
 
     def settings_changed(self) -> None:
         for subsystem in self._subsystems:
@@ -261,6 +264,7 @@ class Replica:
         if not note.startswith(REPORT_PREFIX):
             census = self._host.store.channels.census
             for part in (
+                self.cards,
                 self.machines.leader_watch,
                 self.machines.supervisor,
                 self.agreement.versions,
@@ -340,7 +344,7 @@ class Replica:
 
     def snapshot_taken(self, index: int) -> None:
         self.checks.outcomes.snapshot_taken(index)
-        self.cluster.events.snapshot_taken(index)
+        self.cluster.events.snapshot_taken()
 
     def agreement_changed(self) -> None:
         self.cluster.clocks.agreed()

@@ -1,0 +1,54 @@
+"""The notes with a member's release, page, lags and times."""
+
+from __future__ import annotations
+
+from pyraft_fast._base.limits import DIGESTS_BYTES_MAX, NAME_LENGTH_MAX
+from pyraft_fast._base.serialization import packb
+from pyraft_fast._server.cluster.cards import FRESH_SECONDS, HEAD, WRITES_MAX, Cards
+from pyraft_fast._server.dispatch.command_stats import Times
+
+
+class Member:
+    """A node's `Cards`, with its clock and the notes that it has sent."""
+
+    def __init__(self, http: str = "") -> None:
+        self.now = 0.0
+        self.sent: list[bytes] = []
+        self.times: dict[str, Times] = {}
+        self.cards = Cards(http, self.times, lambda _, note: self.sent.append(note), self.time)
+
+    def time(self) -> float:
+        return self.now
+
+
+def test_a_node_without_a_page_sends_cards_only_to_a_cluster_with_one() -> None:
+    plain, paged = Member(), Member("db1:8010")
+    plain.cards.second_passed([{"nid": "1"}])
+    assert plain.sent == []
+    paged.cards.second_passed([{"nid": "2", "lag": 7}])
+    assert plain.cards.receive("1", paged.sent[0])
+    plain.cards.second_passed([{"nid": "1"}])
+    assert len(plain.sent) == 1
+    assert plain.cards.known([])["1"].lags == {"2": 7}
+
+
+def test_an_old_card_counts_only_while_its_member_is_down() -> None:
+    member = Member()
+    member.cards.receive("2", packb([*HEAD, "0.99", "db2:8010", {}, {}, "a later field"]))
+    member.now += FRESH_SECONDS
+    assert member.cards.known([]) == {}
+    assert member.cards.known(["2"])["2"].release == "0.99"
+    member.cards.second_passed([])
+    assert member.cards.known(["2"]) == {}
+
+
+def test_a_card_has_the_most_frequent_writes_and_fits_into_a_note() -> None:
+    member = Member("db1:8010")
+    names = [f"{number:0{NAME_LENGTH_MAX}}" for number in range(3 * WRITES_MAX)]
+    for calls, name in enumerate(names, 1):
+        member.times[name] = Times()
+        member.times[name].add(1000, calls)
+    member.cards.second_passed([{"nid": "2"}])
+    assert len(member.sent[0]) < DIGESTS_BYTES_MAX
+    member.cards.receive("2", member.sent[0])
+    assert {*member.cards.known([])["2"].write_times_ns} == {*names[-WRITES_MAX:]}
