@@ -118,6 +118,15 @@ class Scans:
         """Return the next cursor (0 when done) and about `count` keys, starting at `cursor`."""
         return self._step(_KEYSPACE, self._store.data, cursor, count)
 
+    def keys_by_hash(self, start: int, count: int) -> tuple[int, Sequence[Any]] | None:
+        """Like `keys`, with only hashes as cursors. Returns None while the index is incomplete.
+
+        Each call does one step of indexing, so the caller just asks again.
+        """
+        data, order = self._store.data, self._order(_KEYSPACE)
+        is_indexed = order.read(data, thresholds.scan_step_keys)
+        return order.page(data, start, count) if is_indexed else None
+
     def repeatable_keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
         """Like `keys`, but the same on every node. It completes the index at once."""
         data = self._store.data

@@ -111,7 +111,7 @@ ORDERS = {
     ),
     "_server.clients": (
         "window client_state interfaces buffer_limits client_memory redaction slow_log "
-        "program.calls front connections features program sockets"
+        "program.calls front connections features program sockets browsing"
     ),
 }
 

@@ -1,0 +1,47 @@
+"""The status page's search for keys."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._server.clients.browsing.keys import search_step
+from pyraft_fast._server.clients.browsing.values import LENGTH_MAX, describe
+from pyraft_fast._store.store import Store
+
+
+@pytest.mark.parametrize("pattern", ["*", "kept:*7"])
+def test_each_key_is_found_once_while_others_come_and_go(pattern: str) -> None:
+    """There are enough keys that SCAN's index takes several steps."""
+    store = Store()
+    count = 2 * thresholds.scan_step_keys + 1
+    for number in range(count):
+        store.put(f"kept:{number}", "value")
+    found: list[str] = []
+    cursor, steps = 0, 0
+    while cursor is not None:
+        step = search_step(store, "default", 0, pattern, cursor, 500)
+        assert len(step["rows"]) <= 500
+        found += [row["key"] for row in step["rows"] if row["key"].startswith("kept:")]
+        cursor, steps = step["next"], steps + 1
+        store.put(f"passing:{steps}", "value")
+        store.delete(f"passing:{steps - 1}")
+    numbers = range(count) if pattern == "*" else range(7, count, 10)
+    assert sorted(found) == sorted(f"kept:{number}" for number in numbers)
+
+
+@pytest.mark.parametrize(
+    ("value", "size", "start"),
+    [
+        (42, 2, "42"),
+        ("Zoë\u202e", 7, "Zoë\\u202e"),
+        ("é" * 500, 1000, "é" * LENGTH_MAX + "…"),
+        ('{"id": 1, "password": "sesame"}', 31, '{"id": 1, "password": (redacted)'),
+        ([None, True, b"\xff", {1: 2.5}], 4, '[null, true, "\\xff", {"1": 2.5}]'),
+    ],
+    ids=["number", "reordering", "long", "secret", "nested"],
+)
+def test_a_value_becomes_one_printable_line(value: object, size: int, start: str) -> None:
+    store = Store()
+    store.put("key", value)
+    assert describe(store, "key")[1:] == (size, start)
