@@ -376,7 +376,7 @@ class Lifecycle(DataView):
         listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
 
         def start() -> Web:
-            web = Web(self.engine.status, self.engine.calls.submit, listener)
+            web = Web(self.engine.status, listener)
             forks.watch(web)  # a forked child must not keep its sockets
             web.start()
             return web

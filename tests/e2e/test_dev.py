@@ -214,7 +214,7 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
         dev.type(str(old))
         shows(f"#members tr:nth-child({old})", "down")
         assert "now" not in browser.text(f"#members tr:nth-child({old})")
-        shows("#warnings", "Only 2 of 3 voters")
+        shows("#health", "Only 2 of 3 voters")
         shows("#events", f"node {old} went down")
         dev.type("r")
         shows("#events", f"node {old} came back")

@@ -18,6 +18,7 @@ SECRET = f"{MARK}_HIDDEN"  # not even for those who may read the data
 PASSWORD = "long-enough-password"
 LOGIN = {"Authorization": "Basic " + base64.b64encode(f"default:{PASSWORD}".encode()).decode()}
 STATE = "/state.json?machine=people&part=timers"
+PRIVATE = ("/errors.json", "/keys.json", "/slow.json")
 ROUTES = (*PAGE, "/livez", "/readyz", "/serving", "/leader", "/metrics", "/status.json")
 PROGRAM = """
 import os
@@ -106,7 +107,7 @@ class Page:
         """Wait until a visitor without a login sees the text, and check all that they see."""
 
         def look() -> bool:
-            seen = str([ask(self.port, path) for path in (*ROUTES, STATE, "/errors.json")])
+            seen = str([ask(self.port, path) for path in (*ROUTES, STATE, *PRIVATE)])
             assert MARK not in seen.upper()
             return text in seen
 

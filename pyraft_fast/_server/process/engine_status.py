@@ -7,13 +7,18 @@ import threading
 from functools import partial
 from typing import Any, Final, Protocol, cast
 
+from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.spec import built_in
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._ipc.os_threads import wait_for_event
+from pyraft_fast._server.clients.browsing.keys import search_step
+from pyraft_fast._server.clients.browsing.slow_commands import RECENT_SECONDS, slowest
 from pyraft_fast._server.cluster.roles import NO_ROLE
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.process import node_status, usage
 from pyraft_fast._server.process.engine_calls import EngineCalls
+from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.serving_thread import ServingThread
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
@@ -165,8 +170,33 @@ class EngineStatus:
         """Read some of a machine's state; see `machines._preview`."""
         host = cast(MachineHost, self._host)
         return self._calls.read_here(
-            "state", partial(host.machines.preview, machine, part, offset, key)
+            "status page", partial(host.machines.preview, machine, part, offset, key)
         )
+
+    def search_keys(
+        self, login: str, database: int, pattern: str, cursor: int, count: int
+    ) -> Future:
+        """Run one step of a search for the keys that a user may read; see `browsing.keys`."""
+        step = partial(search_step, self._host.store, login, database, pattern, cursor, count)
+        return self._calls.read_here("status page", step)
+
+    def slow_commands(self, login: str) -> Future:
+        """List the slowest recent commands for a user; see `browsing.slow_commands`."""
+        future = Future(("slow commands",))
+
+        def gather(service: NodeService) -> None:
+            catalogue = Catalogue(self._host.worker_map[0].table)
+            user = self._host.store.databases.users.known.get(login)
+            rows = slowest(service.front.slow_log.commands, catalogue, user)
+            least_us = self._thread.settings.slow_us
+            future.set({"commands": rows, "least_ms": least_us / 1000, "seconds": RECENT_SECONDS})
+
+        return self._calls.in_loop_soon(future, gather)
+
+    def may_call(self, name: str, words: list[str]) -> bool:
+        """Whether this user may run a built-in command. It is neither run nor counted."""
+        user = self._host.store.databases.users.known.get(name)
+        return user is not None and user.denial(built_in(words), words) is None
 
     def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the node's status."""

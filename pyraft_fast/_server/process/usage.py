@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.table import Table
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._output.redaction import SECRET_NAME
@@ -81,6 +82,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     replica, writer, ports = service.replica, service.saving.writer, service.ports
     # Copy the workers first, because another thread of the program may add one.
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
+    down = [member["nid"] for member in found["members"] if is_down(member)]
     found.update(
         # These describe the credentials for links between nodes, and the certificate for clients.
         credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
@@ -106,7 +108,9 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         commands_with_secrets=_with_secrets(
             specs, replica.agreement.dispatch_table.executor.secrets
         ),
-        members_down=[member["nid"] for member in found["members"] if is_down(member)],
+        write_commands=_writes_among(found["command_stats"], host.worker_map[0].table),
+        members_down=down,
+        cards=replica.cards.known(down),
         # The nodes have yet to agree on some handler, or ours lacks an agreed version (`foreign`).
         is_settling=replica.agreement.versions.negotiator.is_settling()
         or bool(replica.agreement.versions.chooser.foreign),
@@ -117,6 +121,10 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         **service.grouping.figures(),
     )
     return found
+
+
+def _writes_among(names: Iterable[str], table: Table) -> set[str]:
+    return {name for name in [*names] if (spec := table.resolve(name)) and spec.logged}
 
 
 def _with_secrets(specs: list[CommandSpec], by_type: Container[str]) -> set[str]:

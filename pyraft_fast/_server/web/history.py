@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
-from itertools import pairwise
+from collections.abc import Container, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._output.statistics import (
@@ -16,14 +15,14 @@ SAMPLE_SECONDS: Final = 2.0
 SAMPLES_MAX: Final = 150  # five minutes
 LATELY: Final = 30  # samples in the last minute
 COMMANDS_SHOWN: Final = 8
+RATES: Final = ("commands", "writes", "applied", "bytes")
 
 
 class Sample(NamedTuple):
     """Totals at one moment."""
 
     time: float
-    commands: int
-    writes: int
+    applied: int  # commands in the log, from the clients of all nodes and from the nodes themselves
     bytes_in: int
     bytes_out: int
     calls: dict[str, int]
@@ -35,6 +34,8 @@ class SampleHistory:
 
     def __init__(self) -> None:
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
+        # The rates between each sample and the next, by name.
+        self._rates: deque[dict[str, float]] = deque(maxlen=SAMPLES_MAX - 1)
 
     def take(self, info: Mapping[str, Any]) -> None:
         """Record the current totals."""
@@ -44,7 +45,6 @@ class SampleHistory:
         self._samples.append(
             Sample(
                 info["time"],
-                info["commands_total"],
                 info["written_total"],
                 info["input_bytes"],
                 info["output_bytes"],
@@ -56,20 +56,12 @@ class SampleHistory:
                 },
             )
         )
+        if len(self._samples) > 1:
+            self._rates.append(_rates(self._samples[-2], self._samples[-1], info["write_commands"]))
 
     def rates(self) -> dict[str, list[float]]:
         """Return rates per second, oldest first. An interval with a reset counts as 0."""
-        found: dict[str, list[float]] = {"commands": [], "writes": [], "bytes": []}
-        for old, new in pairwise(self._samples):
-            seconds = max(new.time - old.time, 0.001)
-            moved = (new.bytes_in + new.bytes_out) - (old.bytes_in + old.bytes_out)
-            for name, count in (
-                ("commands", new.commands - old.commands),
-                ("writes", new.writes - old.writes),
-                ("bytes", moved),
-            ):
-                found[name].append(round(max(count, 0) / seconds, 1))
-        return found
+        return {name: [rates[name] for rates in self._rates] for name in RATES}
 
     def times_ms(self) -> dict[str, list[float] | None]:
         """Return the last minute's median and 99th percentile, or None without samples."""
@@ -96,6 +88,19 @@ class SampleHistory:
 
     def _lately(self) -> tuple[Sample, Sample]:
         return self._samples[-min(LATELY, len(self._samples))], self._samples[-1]
+
+
+def _rates(old: Sample, new: Sample, writes: Container[str]) -> dict[str, float]:
+    """Work out the RATES. Commands and writes are sums of the same calls, so they always agree."""
+    calls = {name: max(count - old.calls.get(name, 0), 0) for name, count in new.calls.items()}
+    counts = {
+        "commands": sum(calls.values()),
+        "writes": sum(count for name, count in calls.items() if name in writes),
+        "applied": new.applied - old.applied,
+        "bytes": (new.bytes_in + new.bytes_out) - (old.bytes_in + old.bytes_out),
+    }
+    seconds = max(new.time - old.time, 0.001)
+    return {name: round(max(count, 0) / seconds, 1) for name, count in counts.items()}
 
 
 def _counts(ends: Sequence[tuple[int, int]]) -> dict[int, int]:

@@ -6,8 +6,9 @@ limited in size, number and time, and only GET is served.
 
 If other hosts can reach the port, the page and the metrics need a user who may call `INFO`.
 Probes are open to everybody and answer with a single line. The state of a machine is stored data,
-so it needs a user who may read it, wherever the request comes from. Error messages may quote data
-and arguments, so they need one who may read the slow log. No other route gets them (`public`).
+so it needs a user who may read it, wherever the request comes from. So do Redis keys. Error
+messages and slow commands may quote data and arguments, so they need a user who may read the slow
+log. No other route gets them (`public`).
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ from pyraft_fast._base.limits import (
 from pyraft_fast._config.address import is_loopback
 from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
+from pyraft_fast._server.web.key_search import PAGE_KEYS, find_keys
 from pyraft_fast._server.web.metrics import expose
 from pyraft_fast._server.web.public import public_figures
 from pyraft_fast._server.web.view import errors_of, status_of
@@ -62,6 +64,10 @@ PAGE: Final = {
     "/status.css": ("status.css", "text/css"),
     "/status.js": ("status.js", "text/javascript"),
     "/state.js": ("state.js", "text/javascript"),
+    "/common.js": ("common.js", "text/javascript"),
+    "/cluster.js": ("cluster.js", "text/javascript"),
+    "/commands.js": ("commands.js", "text/javascript"),
+    "/keys.js": ("keys.js", "text/javascript"),
     "/icon.svg": ("icon.svg", "image/svg+xml"),
 }
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -98,18 +104,26 @@ class WebHost(Protocol):
     def preview(self, machine: str, part: str, offset: int, key: str | None) -> Future:
         """Return a future of a page of `machines._preview`."""
 
+    def search_keys(
+        self, login: str, database: int, pattern: str, cursor: int, count: int
+    ) -> Future:
+        """Return a future of one step of `_server.clients.browsing.keys`."""
+
+    def slow_commands(self, login: str) -> Future:
+        """Return a future of the slowest recent commands, as this user may see them."""
+
     def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the figures."""
+
+    def may_call(self, name: str, words: list[str]) -> bool:
+        """Whether this user may run a built-in command."""
 
 
 class Web:
     """Serves one node on `listener` from `start` to `stop`."""
 
-    def __init__(
-        self, node: WebHost, submit: Callable[[list[Any]], Future], listener: socket.socket
-    ) -> None:
+    def __init__(self, node: WebHost, listener: socket.socket) -> None:
         self._node = node
-        self._submit = submit  # runs a command with all permissions
         self._listener = listener
         self.is_private = is_loopback(str(listener.getsockname()[0]))  # to this host
         self._loop = asyncio.new_event_loop()
@@ -193,7 +207,9 @@ class Web:
             "/metrics": self._metrics,
             "/status.json": self._status,
             "/state.json": self._state,
+            "/keys.json": self._keys,
             "/errors.json": self._errors,
+            "/slow.json": self._slow,
         }
         for path, handler in {**dict.fromkeys(PAGE, self._page), **routes}.items():
             application.router.add_get(path, handler)
@@ -229,8 +245,8 @@ class Web:
         if not self._node.may_view(given.login, given.password):
             raise _log_in(request, "Log in as a user who may call INFO")
 
-    async def _check_reader(self, request: web.Request, words: list[str]) -> None:
-        """Refuse a request unless its user may run the command.
+    async def _check_reader(self, request: web.Request, words: list[str]) -> str:
+        """Return the name of a request's user. Refuses the request unless they may run the command.
 
         A user without a password counts only on this host, and only if clients need no TLS.
         Otherwise this port could reveal what a firewall or a certificate protects on the other.
@@ -241,10 +257,8 @@ class Web:
         is_local = self.is_private and not any(name in request.headers for name in PROXIED)
         if (has_tls or not is_local) and self._node.may_view(given.login, ""):
             raise _log_in(request, "Log in as a user who has a password")
-        if self._node.may_view(given.login, given.password):
-            verdict = await value_of(self._submit(["ACL", "DRYRUN", given.login, *words]))
-            if not isinstance(verdict, Exception) and verdict == "OK":
-                return
+        if self._node.may_view(*given) and self._node.may_call(given.login, words):
+            return given.login
         raise _log_in(request, f"Log in as a user who may call INFO, and {words[0]} for these data")
 
     async def _page(self, request: web.Request) -> web.Response:
@@ -286,16 +300,22 @@ class Web:
         query = request.query
         machine = query.get("machine", "")
         await self._check_reader(request, ["RAFT.STATE", machine])
-        try:
-            offset = int(query.get("from", "0"))
-        except ValueError:
-            raise web.HTTPBadRequest(reason="from must be a number") from None
+        offset = _number_in(request, "from", 0)
         page = self._node.preview(machine, query.get("part", ""), offset, query.get("key"))
-        state = await value_of(page)
-        if isinstance(state, Exception):
-            status = 400 if isinstance(state, CommandError) else 503
-            return web.Response(status=status, text=f"{printable(str(state))}\n")
-        return web.json_response(state)
+        return _answer(await value_of(page))
+
+    async def _keys(self, request: web.Request) -> web.Response:
+        login = await self._check_reader(request, ["SCAN", "0"])
+        database = _number_in(request, "database", 0)
+        if database:
+            await self._check_reader(request, ["SELECT", str(database)])
+        count = min(max(_number_in(request, "count", PAGE_KEYS), 1), PAGE_KEYS)
+        step = partial(self._node.search_keys, login, database, request.query.get("match") or "*")
+        return _answer(await find_keys(step, _number_in(request, "cursor", 0), count))
+
+    async def _slow(self, request: web.Request) -> web.Response:
+        login = await self._check_reader(request, ["SLOWLOG", "GET"])
+        return _answer(await value_of(self._node.slow_commands(login)))
 
     async def _errors(self, request: web.Request) -> web.Response:
         await self._check_reader(request, ["SLOWLOG", "GET"])
@@ -330,6 +350,21 @@ class Web:
             if info and info["age"] <= ANSWER_SECONDS:
                 self._history.take(info)
             await asyncio.sleep(SAMPLE_SECONDS)
+
+
+def _number_in(request: web.Request, name: str, default: int) -> int:
+    try:
+        return int(request.query.get(name, default))
+    except ValueError:
+        raise web.HTTPBadRequest(reason=f"{name} must be a number") from None
+
+
+def _answer(value: object) -> web.Response:
+    """Send what the node has answered. A CommandError is the request's own fault."""
+    if isinstance(value, Exception):
+        status = 400 if isinstance(value, CommandError) else 503
+        return web.Response(status=status, text=f"{printable(str(value))}\n")
+    return web.json_response(value)
 
 
 def _login_of(request: web.Request) -> Credentials:

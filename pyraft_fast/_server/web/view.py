@@ -7,11 +7,14 @@ from typing import Any, Final
 
 from pyraft_fast._output.redaction import REDACTED, without_secret_values
 from pyraft_fast._output.statistics import (
+    Histogram,
     command_stats,
     machine_write_times,
     processes,
 )
+from pyraft_fast._server.web.health import Health, health_of
 from pyraft_fast._server.web.history import SampleHistory
+from pyraft_fast._server.web.members import members_of
 from pyraft_fast._server.web.public import SUMMARIES
 from pyraft_fast._version import VERSION
 
@@ -21,6 +24,7 @@ EXPIRY_WARNING_DAYS: Final = 14
 
 def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, object]:
     """Return the object that `page/status.js` displays, given the `public_figures`."""
+    health = health_of(info)
     return {
         "node": {
             "id": info["nid"],
@@ -37,7 +41,8 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
             "fsync": info["fsync"],
             "reads": info["reads"],
         },
-        "members": [_member(member, info) for member in info["members"]],
+        "members": members_of(info),
+        "health": health._asdict(),
         "groups": info.get("groups", []),
         "moves": info.get("moves", []),
         "machines": [_machine(machine, info) for machine in info.get("machines", ())],
@@ -53,6 +58,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         },
         "clients": {"now": info["connected_clients"], "most": info["clients_max"]},
         "keys": sum(keys for keys, _ in info["databases"].values()),
+        "databases": {number: keys for number, (keys, _) in info["databases"].items()},
         "rates": history.rates(),
         "times": history.times_ms(),
         "busiest": history.busiest(),
@@ -66,7 +72,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
             "writing": info["saving"],
             "ok": info["last_save_ok"],
         },
-        "warnings": _warnings(info),
+        "warnings": _warnings(info, health),
         "events": [[round(when, 1), text] for when, text in reversed(info["recent"])],
         "time": info["time"],
     }
@@ -112,16 +118,32 @@ def _commands(info: Mapping[str, Any], history: SampleHistory) -> list[dict[str,
     rates = history.call_rates()
     commands = []
     for name in sorted({*info["program_commands"]}):
-        command = {"name": name, "rate": rates.get(name, 0), "calls": 0, "errors": 0, "times": None}
+        command = {"name": name, "rate": rates.get(name, 0), "calls": 0, "errors": 0, "raised": 0}
         stats = command_stats(info).get(name)
         if stats is not None:
-            command.update(calls=stats.calls, errors=stats.failed + stats.refused)
-            # The leader runs a machine's write, and the others only store its result.
-            times = machine_write_times(info).get(name) or stats.times
-            if times.count:
-                command["times"] = [times.share_ns(share) / 1e6 for share in (0.5, 0.99)]
-        commands.append(command)
+            errors = stats.failed + stats.refused - stats.intended
+            command.update(calls=stats.calls, errors=errors, raised=stats.intended)
+        commands.append({**command, "times": _times_ms(name, info)})
     return commands
+
+
+def _times_ms(name: str, info: Mapping[str, Any]) -> list[float] | None:
+    """The median and the 99th percentile of a command's runs, or None if it has not run."""
+    # The leader runs a machine's write, and the others only store its result. Just after an
+    # election, only an earlier leader has measured anything.
+    cards = info["cards"]
+    own = machine_write_times(info).get(name)
+    for nid in (info["leader_nid"], info["nid"], *cards):
+        if nid == info["nid"] and own is not None:
+            return _shares_ms(own)
+        if nid in cards and name in cards[nid].write_times_ns:
+            return [took_ns / 1e6 for took_ns in cards[nid].write_times_ns[name]]
+    stats = command_stats(info).get(name)
+    return None if stats is None else _shares_ms(stats.times)
+
+
+def _shares_ms(times: Histogram) -> list[float] | None:
+    return [times.share_ns(share) / 1e6 for share in (0.5, 0.99)] if times.count else None
 
 
 def _machine(machine: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, object]:
@@ -131,22 +153,7 @@ def _machine(machine: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, o
     return {**machine, "timers": counts if timers else None}
 
 
-def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, object]:
-    nid = member["nid"]
-    role = "follower" if member["role"] == "voter" else member["role"]
-    shown = {"id": nid, "address": member["addr"], "here": nid == info["nid"]}
-    if nid == info["nid"]:
-        shown["role"] = info["role"]
-        return shown
-    shown["role"] = "leader" if nid == info["leader_nid"] else role
-    if member["nid"] in info["members_down"]:
-        shown["role"] = "down"
-    shown["silent"] = member.get("contact_ms", -1)
-    shown["lag"] = member.get("lag", -1)  # only a leader knows
-    return shown
-
-
-def _warnings(info: Mapping[str, Any]) -> list[str]:
+def _warnings(info: Mapping[str, Any], health: Health) -> list[str]:
     """List the problems that need an operator's attention."""
     found = []
     size = info.get("disk_bytes", 0)
@@ -173,10 +180,8 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
     for kind in ("failing", "held"):
         if fields := [timer["field"] for timer in info["timers"] if timer[kind]]:
             found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")
-    down = info["members_down"]
-    if lost := set(down).intersection(info["voters"]):
-        voters = len(info["voters"])
-        found.append(f"Only {voters - len(lost)} of {voters} voters can be reached.")
+    if set(info["members_down"]).intersection(info["voters"]):
+        found.append(health.detail)
     if 0 < 0.9 * info["maxmemory"] < info["used_memory"] and not info["evicts"]:
         found.append("Memory use is close to maxmemory, where writes are refused.")
     silent = (group["group"] for group in info.get("groups", ()) if not group["up"])

@@ -1,15 +1,8 @@
-// The state of the machines, one dict at a time. It uses the helpers of status.js.
+// The state of the machines, one dict at a time. It uses the helpers of common.js.
 "use strict";
 
 const SHORT_LENGTH_MAX = 12; // a longer value may be wrapped or cut
 const DATE = /^\d{4}-\d\d-\d\d([T ][\d:.]+(Z|[+-][\d:]+)?)?$/;
-
-function button(text, onClick, className = "") {
-  const element = make("button", className, text);
-  element.type = "button";
-  element.addEventListener("click", onClick);
-  return element;
-}
 
 function valueClass(text) {
   if (DATE.test(text)) return "date";

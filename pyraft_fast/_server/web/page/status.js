@@ -1,51 +1,8 @@
-// Fetches status.json every two seconds and shows it. Data from the node are never parsed as HTML.
+// Fetches status.json every two seconds and shows it.
 "use strict";
 
-const EVERY_MS = 2000;
-const GIVE_UP_MS = 5000;
 const SVG = "http://www.w3.org/2000/svg";
-const byId = (id) => document.getElementById(id);
-let heard = null; // when the node last answered
-let latestErrors = new Map(); // by command, or null if this user may not see them
-let problems = []; // the details of some warnings, for the same users
-
-function make(tag, className, ...inside) {
-  const made = document.createElement(tag);
-  if (className) made.className = className;
-  made.append(...inside);
-  return made;
-}
-
-const fill = (id, ...inside) => byId(id).replaceChildren(...inside);
-
-// Numbers and times, as people read them
-
-function count(number) {
-  if (number < 10 && number % 1) return number.toFixed(1);
-  return Math.round(number).toLocaleString("en");
-}
-
-function bytes(number) {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  let unit = 0;
-  while (number >= 1000 && unit < units.length - 1) {
-    number /= 1000;
-    unit += 1;
-  }
-  return `${number < 10 && unit ? number.toFixed(1) : Math.round(number)} ${units[unit]}`;
-}
-
-function lasting(seconds) {
-  if (seconds < 90) return `${Math.round(seconds)} s`;
-  if (seconds < 5400) return `${Math.round(seconds / 60)} min`;
-  if (seconds < 129600) return `${Math.round(seconds / 3600)} h`;
-  return `${Math.round(seconds / 86400)} days`;
-}
-
-function millis(ms) {
-  if (ms >= 1000) return `${(ms / 1000).toPrecision(2)} s`;
-  return `${ms >= 10 ? Math.round(ms) : Number(ms.toPrecision(2))} ms`;
-}
+let last = null; // the last status, and when it was `received`
 
 // Parts of the page
 
@@ -73,8 +30,8 @@ function figure(name, shown, below) {
 }
 
 const latest = (values) => {
-  const last = values.slice(-3);
-  return last.reduce((sum, value) => sum + value, 0) / (last.length || 1);
+  const newest = values.slice(-3);
+  return newest.reduce((sum, value) => sum + value, 0) / (newest.length || 1);
 };
 
 function bar(share, isFull) {
@@ -94,7 +51,7 @@ function showNode(node) {
 
 function showWarnings(status) {
   const { node } = status;
-  const said = [...status.warnings];
+  const said = status.warnings.filter((text) => text !== status.health.detail);
   if (said.length) said.push(...problems.map((text) => `Details: ${text}`));
   if (node.unready) said.unshift(`Not ready: ${node.unready}.`);
   if (node.age > 1) said.unshift(`A handler is keeping this node busy; the figures are ${lasting(node.age)} old.`);
@@ -106,15 +63,16 @@ function showFigures({ rates, clients, machines }) {
   const more = (text) => make("p", "more", text);
   const total = (part) => count(machines.reduce((sum, machine) => sum + part(machine), 0));
   const timers = (kind) => total((machine) => machine.timers?.[kind] ?? 0);
-  const others = machines.length
-    ? [
-        figure("Items", total((machine) => machine.items), more(`in ${machines.map((one) => one.name).join(", ")}`)),
-        figure("Timers", timers("waiting"), more(`${timers("failing")} failing, ${timers("held")} held`)),
-      ]
-    : [
-        figure("Traffic per second", bytes(latest(rates.bytes)), curve(rates.bytes)),
-        figure("Clients", count(clients.now), more(`of ${count(clients.most)} at most`)),
-      ];
+  const names = machines.map(({ name }) => name).join(", ");
+  const troubles = `${timers("failing")} failing, ${timers("held")} held`;
+  const others = [
+    machines.length
+      ? figure("Items", total((machine) => machine.items), more(`in ${names}`))
+      : figure("Traffic per second", bytes(latest(rates.bytes)), curve(rates.bytes)),
+    machines.some((machine) => machine.timers)
+      ? figure("Timers", timers("waiting"), more(troubles))
+      : figure("Clients", count(clients.now), more(`of ${count(clients.most)} at most`)),
+  ];
   fill(
     "figures",
     figure("Commands per second", count(latest(rates.commands)), curve(rates.commands)),
@@ -123,57 +81,9 @@ function showFigures({ rates, clients, machines }) {
   );
 }
 
-function memberRow(member) {
-  const isLate = member.role === "down";
-  const cell = (text, className, of) => {
-    const made = make("td", className, text);
-    if (of) made.dataset.of = of;
-    return made;
-  };
-  const name = cell(member.id, "");
-  if (member.here) name.append(make("span", "soft", " (this node)"));
-  let heardAgo = member.silent < 1500 && !isLate ? "now" : `${lasting(Math.max(member.silent / 1000, 1))} ago`;
-  if (member.silent === -1) heardAgo = "never";
-  const pill = { leader: "pill good", down: "pill bad" }[member.role] || "pill";
-  return make(
-    "tr", "", name,
-    make("td", "", make("span", pill, member.role)),
-    cell(member.address, ""),
-    member.here || member.lag === -1
-      ? cell("", "number")
-      : cell(count(member.lag), member.lag > 10000 ? "number late" : "number", "behind by"),
-    member.here ? cell("", "number") : cell(heardAgo, isLate ? "number late" : "number", "heard"),
-  );
-}
-
-function showMembers({ members, voters, node, log, transfers }) {
-  byId("transfers").hidden = !transfers;
-  byId("transfers").textContent = `In progress: ${transfers}`;
-  const needed = Math.floor(voters / 2) + 1;
-  const each = voters > 1 ? `${needed} of ${voters} make a majority` : "a cluster of one";
-  const behind = log.behind > 1000 ? `, this node is ${count(log.behind)} entries behind` : "";
-  byId("quorum").textContent = `${each}, term ${node.term}${behind}`;
-  byId("members").parentElement.classList.toggle("unled", node.role !== "leader");
-  fill("members", ...members.map(memberRow));
-}
-
-function showGroups({ groups }) {
-  byId("sharding").hidden = !groups.length;
-  fill("groups", ...groups.map(({ group, here, up, leader, slots }) => make(
-    "tr", "", make("td", "", here ? `${group} (this node)` : `${group}`),
-    make("td", "", up ? leader : "unreachable"), make("td", "number", count(slots)),
-  )));
-}
-
-function showMoves({ moves }) {
-  byId("moving").hidden = !moves.length;
-  fill("moves", ...moves.map(({ source, target, state, message, slots }) => make(
-    "tr", "", make("td", "", `${source} to ${target}`),
-    make("td", "", message ? `${state}: ${message}` : state), make("td", "number", count(slots)),
-  )));
-}
-
 const stateView = new StateView();
+const keyView = new KeyView();
+const slowView = new SlowView();
 
 function showMachines({ machines, migrations }) {
   byId("migrations").hidden = !migrations;
@@ -182,50 +92,10 @@ function showMachines({ machines, migrations }) {
   stateView.update(machines);
 }
 
-// Messages may quote data, so they need a permission and a request of their own.
-async function fetchErrors({ commands, node, warnings }) {
-  if (node.age > 1 || !(warnings.length || commands.some(({ errors }) => errors))) return;
-  const answer = await fetch("errors.json?quiet", { signal: AbortSignal.timeout(EVERY_MS) });
-  if (answer.ok) {
-    const errors = await answer.json();
-    latestErrors = new Map(Object.entries(errors.commands));
-    problems = errors.problems;
-  } else if (answer.status === 403) {
-    latestErrors = null;
-    problems = [];
-  }
-}
-
-function showCommands({ commands }) {
-  const used = commands.filter(({ calls, errors, times }) => calls || errors || times);
-  const unused = commands.filter((command) => !used.includes(command));
-  byId("program").hidden = !commands.length;
-  byId("calls").hidden = !used.length;
-  byId("unused").hidden = !unused.length;
-  byId("unused-count").textContent = `${count(unused.length)} not called yet`;
-  byId("unused-names").textContent = unused.map(({ name }) => name).join(", ");
-  const selection = getSelection();
-  const isBeingCopied = !selection.isCollapsed && byId("commands").contains(selection.anchorNode);
-  if (!isBeingCopied) fill("commands", ...used.map(commandRow));
-}
-
-function commandRow({ name, rate, calls, errors, times }) {
-  const cell = (label, text, className = "") => {
-    const element = make("td", `number ${className}`, text);
-    element.dataset.of = label;
-    return element;
-  };
-  const [median, slow] = times ? times.map(millis) : ["–", "–"];
-  const message = latestErrors ? latestErrors.get(name) : "(for users who may call SLOWLOG)";
-  return make(
-    "tr", "", make("td", "", name),
-    cell("calls", count(calls)),
-    cell("per s", count(rate)),
-    cell("median", median),
-    cell("99th", slow),
-    cell("errors", count(errors), errors ? "late" : "soft"),
-    make("td", "error", (errors && message) || ""),
-  );
+function noneHere() {
+  const cell = make("td", "number soft", "none measured here");
+  cell.colSpan = 2;
+  return cell;
 }
 
 function showTimes({ times }) {
@@ -236,24 +106,25 @@ function showTimes({ times }) {
   ];
   fill("times", ...rows.map(([name, both]) => make(
     "tr", "", make("td", "", name),
-    ...(both || [null, null]).map((ms) => make("td", "number", ms === null ? "–" : millis(ms))),
+    ...(both ? both.map((ms) => make("td", "number", millis(ms))) : [noneHere()]),
   )));
 }
 
-function showStorage({ disk, memory, snapshot, keys, log, time, services }) {
+function showStorage({ disk, memory, snapshot, keys, log, rates, time, services }) {
   const free = disk.size ? disk.free / disk.size : 1;
   fill(
     "disk",
     make("p", "", make("span", "", "Disk"), make("span", "", `${bytes(disk.free)} free of ${bytes(disk.size)}`)),
     bar(1 - free, free < 0.1),
   );
-  let last = snapshot.index ? `entry ${count(snapshot.index)}` : "none yet";
-  if (snapshot.bytes) last += `, ${bytes(snapshot.bytes)}`;
-  if (snapshot.written) last += `, ${lasting(time - snapshot.written)} ago`;
+  let newest = snapshot.index ? `entry ${count(snapshot.index)}` : "none yet";
+  if (snapshot.bytes) newest += `, ${bytes(snapshot.bytes)}`;
+  if (snapshot.written) newest += `, ${lasting(time - snapshot.written)} ago`;
   const rows = {
     Keys: count(keys),
-    "Log": `entry ${count(log.applied)}`,
-    "Newest snapshot": snapshot.writing ? "being written" : last,
+    Log: `entry ${count(log.applied)}`,
+    "Logged per second": `${count(latest(rates.applied))} commands, from all nodes`,
+    "Newest snapshot": snapshot.writing ? "being written" : newest,
     Memory: `${bytes(memory.serving)} + ${bytes(memory.consensus)} for consensus`,
   };
   for (const [name, facts] of Object.entries(services)) {
@@ -262,25 +133,9 @@ function showStorage({ disk, memory, snapshot, keys, log, time, services }) {
   fill("storage", ...Object.entries(rows).flatMap(([name, text]) => [make("dt", "", name), make("dd", "", text)]));
 }
 
-function showBusiest({ busiest }) {
-  const most = busiest.length ? busiest[0][1] : 1;
-  const rows = busiest.flatMap(([name, rate]) => [
-    make("span", "", name.toUpperCase()), bar(rate / most, false), make("span", "number", count(rate)),
-  ]);
-  fill("busiest", ...(rows.length ? rows : [make("span", "soft", "None in the last minute.")]));
-}
-
-function showEvents({ events, time }) {
-  fill("events", ...events.map(([when, text]) => {
-    const ago = make("time", "", `${lasting(Math.max(time - when, 0))} ago`);
-    ago.dateTime = new Date(when * 1000).toISOString();
-    ago.title = new Date(when * 1000).toLocaleString();
-    return make("li", "", ago, make("span", "", text));
-  }));
-}
-
 function show(status) {
   showNode(status.node);
+  showHealth(status);
   showWarnings(status);
   showFigures(status);
   showMembers(status);
@@ -288,25 +143,22 @@ function show(status) {
   showMoves(status);
   showCommands(status);
   showMachines(status);
+  keyView.update(status);
+  slowView.update(status);
   showTimes(status);
   showStorage(status);
   showBusiest(status);
   showEvents(status);
-  const { version, fsync, reads } = status.node;
-  const link = make("a", "", "metrics for Prometheus");
-  link.href = "metrics";
-  fill("footer", `pyraft-fast ${version} · syncs ${fsync} · reads ${reads} · `, link);
+  const { version, fsync, reads, term } = status.node;
+  fill(
+    "footer",
+    `pyraft-fast ${version} · syncs ${fsync} · reads ${reads} · `,
+    `Raft term ${term} (restarts skip numbers, so it does not count elections) · `,
+    link("metrics for Prometheus", "metrics"),
+  );
 }
 
 // The loop
-
-function sayLost(why) {
-  const since = heard === null ? "" : ` since ${heard.toLocaleTimeString()}; the figures are from then`;
-  byId("lost").textContent = `This node cannot be reached${since}. ${why}`.trim();
-  byId("lost").hidden = false;
-  document.body.classList.add("lost");
-  fill("state", make("span", "pill bad", "unreachable"));
-}
 
 async function refresh() {
   try {
@@ -315,11 +167,11 @@ async function refresh() {
     const status = await answer.json();
     await fetchErrors(status).catch(() => {}); // the earlier messages stay
     show(status);
-    heard = new Date();
+    last = { ...status, received: new Date() };
     byId("lost").hidden = true;
     document.body.classList.remove("lost", "waiting");
   } catch (error) {
-    sayLost(error.name === "Error" ? `It says: ${error.message}.` : "");
+    showLost(last, error.name === "Error" ? `It says: ${error.message}.` : "");
   }
 }
 
