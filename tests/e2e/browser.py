@@ -11,6 +11,9 @@ import subprocess
 from pathlib import Path
 from typing import Any, Final
 
+from tests.e2e.cluster import eventually
+from tests.e2e.http_client import login
+
 FLAGS: Final = (
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
     "--disable-background-networking", "--disable-component-update", "--remote-debugging-pipe",
@@ -71,15 +74,40 @@ class Browser:
 
     def text(self, selector: str) -> str:
         """The visible text of an element, or "" if there is none."""
-        return str(self.evaluate(f"document.querySelector({selector!r})?.innerText") or "")
+        element = f"document.querySelector({selector!r})"
+        return str(self.evaluate(f"{element}?.checkVisibility() && {element}.innerText") or "")
+
+    def texts(self, selector: str) -> list[str]:
+        """The text of every element that matches."""
+        elements = f"[...document.querySelectorAll({selector!r})]"
+        texts = self.evaluate(f"JSON.stringify({elements}.map((one) => one.textContent))")
+        return list(json.loads(texts))
+
+    def style(self, selector: str, name: str) -> str:
+        return str(self.evaluate(f"getComputedStyle(document.querySelector({selector!r})).{name}"))
 
     def click(self, selector: str) -> None:
         assert self.evaluate(f"(document.querySelector({selector!r}).click(), true)") is True
 
+    def shows(self, selector: str, text: str) -> None:
+        """Wait until the visible text of an element contains `text`."""
+        eventually(lambda: text in self.text(selector), what=lambda: f"{text}\n{self.text('body')}")
+
+    def log_in(self, name: str, password: str) -> None:
+        """Send this login with every request, as a browser does once its prompt is answered."""
+        self.call("Network.enable")
+        self.call("Network.setExtraHTTPHeaders", headers=login(name, password))
+
+    def resize(self, width: int, height: int = 600, scale: float = 1) -> None:
+        metrics = {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False}
+        self.call("Emulation.setDeviceMetricsOverride", **metrics)
+
     def screenshot(self, path: Path, width: int = 1080) -> None:
         """Save the whole page as a PNG file."""
-        metrics = {"width": width, "deviceScaleFactor": 1, "mobile": False}
-        self.call("Emulation.setDeviceMetricsOverride", height=600, **metrics)
-        height = self.evaluate("document.documentElement.scrollHeight")
-        self.call("Emulation.setDeviceMetricsOverride", height=height, **metrics)
+        self.resize(width)
+        self.resize(width, self.evaluate("document.documentElement.scrollHeight"))
+        self.capture(path)
+
+    def capture(self, path: Path) -> None:
+        """Save what the window shows as a PNG file."""
         path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))

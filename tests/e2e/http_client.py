@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import http.client
 
 from tests.e2e.cluster import LOOPBACK
 
 SECONDS = 20.0
+
+
+def login(name: str, password: str) -> dict[str, str]:
+    """The header that logs a user in."""
+    return {"Authorization": "Basic " + base64.b64encode(f"{name}:{password}".encode()).decode()}
 
 
 def ask(

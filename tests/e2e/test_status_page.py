@@ -1,0 +1,360 @@
+"""The status page of real nodes, in a real browser, at a desktop's and a phone's width.
+
+The tests leave screenshots in build/screenshots, for a person to look at.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+import redis
+
+from pyraft_fast._version import VERSION
+from tests import ROOT
+from tests.e2e.browser import Browser
+from tests.e2e.cluster import Node, eventually
+from tests.e2e.http_client import ask, login
+from tests.e2e.pages import PagedCluster, customers
+from tests.e2e.released import PREVIOUS, released
+
+pytestmark = pytest.mark.long
+
+SCREENSHOTS = ROOT / "build" / "screenshots"
+MARKUP = "<img src=x onerror=alert(1)>"
+Look = Callable[[str], None]
+
+
+@pytest.fixture(params=[1280, 360], ids=["desktop", "phone"])
+def width(request: pytest.FixtureRequest) -> int:
+    return int(request.param)
+
+
+@pytest.fixture
+def browser(tmp_path: Path) -> Iterator[Browser]:
+    with Browser(tmp_path / "profile") as made:
+        yield made
+        assert made.errors == []
+
+
+@pytest.fixture
+def look(browser: Browser, width: int) -> Look:
+    """A function that saves a screenshot, and checks that nothing sticks out at the side."""
+
+    def save(name: str) -> None:
+        SCREENSHOTS.mkdir(parents=True, exist_ok=True)
+        browser.screenshot(SCREENSHOTS / f"{name}-{width}.png", width)
+        assert browser.evaluate("document.documentElement.scrollWidth") <= width
+
+    return save
+
+
+@pytest.fixture
+def shops(tmp_path: Path) -> Iterator[PagedCluster]:
+    with PagedCluster(tmp_path, 3) as cluster:
+        yield cluster.start()
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[PagedCluster]:
+    with PagedCluster(tmp_path, 1) as cluster:
+        yield cluster.start()
+
+
+def visit(browser: Browser, url: str, width: int) -> None:
+    browser.open(url)
+    browser.resize(width)
+    browser.shows("#name", "Node")
+
+
+def cell(node: Node, column: int) -> str:
+    return f"#members tr:nth-child({node.nid}) td:nth-child({column})"
+
+
+def search(browser: Browser, pattern: str) -> None:
+    browser.evaluate(f"byId('pattern').value = {pattern!r}")
+    browser.click("#search button")
+
+
+def shows_keys(browser: Browser, *keys: str) -> None:
+    eventually(
+        lambda: browser.texts("#keys td:first-child") == [*keys], what=lambda: browser.text("body")
+    )
+
+
+def test_a_reader_follows_a_failover_from_page_to_page(
+    shops: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    old = shops.leader()
+    first, second = (node for node in shops.nodes if node is not old)
+    visit(browser, shops.url(first), width)
+    browser.shows("#health", "Any 1 of the 3 voters may fail")
+    for node in shops.nodes:
+        browser.shows(cell(node, 4), VERSION)
+        browser.shows(cell(node, 5), "0")  # a follower has the lags from the leader
+    colours = {browser.style("#health", "backgroundColor")}
+    look("healthy")
+
+    browser.click(f"{cell(old, 1)} a")
+    browser.shows("#name", f"Node {old.nid}")
+    eventually(lambda: len(browser.texts("#members a")) == 2)
+    old.kill()
+    browser.shows("#lost", "This node cannot be reached")
+    assert browser.texts("#lost a") == [f"Node {first.nid}", f"Node {second.nid}"]
+    assert not browser.text("#health")  # it would still say "Healthy"
+    look("dead")
+
+    browser.click("#lost a")
+    browser.shows("#name", f"Node {first.nid}")
+    with customers(first):
+        browser.shows("#health", f"Node {old.nid} is down")
+        browser.shows("#health", "no further node may fail")
+        browser.shows("#events", f"node {shops.leader().nid} became the leader")
+        browser.shows("#events", f"node {old.nid} went down")
+        assert browser.text(cell(old, 4)) == VERSION and not browser.texts(f"{cell(old, 1)} a")
+        colours.add(browser.style("#health", "backgroundColor"))
+        look("node-lost")
+
+    second.kill()
+    browser.shows("#health", "Majority lost")
+    browser.shows("#health", "Only 1 of 3 voters can be reached, and 2 are needed")
+    colours.add(browser.style("#health", "backgroundColor"))
+    assert len(colours) == 3
+    look("majority-lost")
+
+    old.start()
+    second.start()
+    browser.shows("#health", "Healthy")
+
+
+def test_a_follower_shows_how_far_a_dead_member_lags(
+    shops: PagedCluster, browser: Browser, width: int
+) -> None:
+    leader = shops.leader()
+    follower, dead = (node for node in shops.nodes if node is not leader)
+    visit(browser, shops.url(follower), width)
+    browser.shows(cell(dead, 5), "0")
+    dead.kill()
+    with leader.client() as client:
+        for number in range(25):
+            client.set("key", number)
+    eventually(lambda: int(browser.text(cell(dead, 5))) >= 25)
+    browser.shows(cell(follower, 5), "0")
+
+
+def test_restarts_and_snapshots_do_not_fill_the_events(
+    shops: PagedCluster, browser: Browser, width: int
+) -> None:
+    """After a restart of all nodes, as `dev` does it, one election skips up to 255 terms."""
+    node = shops.nodes[0]
+    with node.client() as client:
+        client.set("key", "value")
+    before = shops.fetch(node)["node"]["term"]
+    while shops.fetch(node)["node"]["term"] < before + 10:
+        for one in shops.nodes:
+            one.kill()
+        shops.start()
+    with node.client() as client:
+        for number in range(10):
+            client.set("key", number)
+            client.save()
+    visit(browser, shops.url(node), width)
+    browser.shows("#health", "Healthy")
+    events = browser.texts("#events span")
+    assert f"node {shops.leader().nid} is the leader" in events
+    assert not [text for text in events if "wrote" in text]
+    assert not re.search(r"\bterm\b", browser.text("main") + browser.text("#health"))
+    assert "does not count elections" in browser.text("#footer")
+
+
+def test_the_figures_of_a_follower_agree(
+    shops: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    leader = shops.leader()
+    busy, idle = (node for node in shops.nodes if node is not leader)
+    visit(browser, shops.url(busy), width)
+    with customers(busy):
+        eventually(lambda: min(shops.fetch(busy)["rates"]["writes"][-3:], default=0) > 0)
+        eventually(lambda: browser.texts(".figure strong")[1] != "0")
+        commands, writes = (int(n.replace(",", "")) for n in browser.texts(".figure strong")[:2])
+        assert commands == pytest.approx(2 * writes, rel=0.1)
+        browser.shows("#commands tr:first-child td:nth-child(4)", "ms")
+        browser.shows("#times tr:first-child", "ms")
+    rates = shops.fetch(idle)["rates"]
+    assert max(rates["applied"]) > 0 and max(rates["writes"]) == 0
+
+    add, cancel = "#commands tr:nth-child(1)", "#commands tr:nth-child(2)"
+    with busy.client() as client:
+        with pytest.raises(redis.ResponseError, match="OutOfStock"):
+            client.execute_command("orders.add", 1, "unicorn")
+        with pytest.raises(redis.ResponseError, match="KeyError"):
+            client.execute_command("orders.cancel", -1)
+        # With a Redis command in its entry, a call's error is counted on every node.
+        mixed = client.pipeline().set("key", 1).execute_command("orders.add", 1, "unicorn")
+        assert "OutOfStock" in str(mixed.execute(raise_on_error=False)[1])
+    browser.shows(f"{add} .error", "OutOfStock: we have no unicorns")
+    browser.shows(f"{cancel} .error", "KeyError")
+    eventually(lambda: browser.texts(f"{add} td")[5:7] == ["2", "0"])
+    assert browser.texts(f"{cancel} td")[5:7] == ["0", "1"]
+    red = browser.style(f"{cancel} .late", "color")
+    assert browser.style(f"{add} .error", "color") != red
+    assert browser.style(f"{cancel} .error", "color") == red
+    for node in (leader, idle):
+        assert shops.fetch(node)["commands"][0]["errors"] == 0
+    look("figures")
+
+
+def test_an_open_page_is_no_load(shop: PagedCluster, browser: Browser) -> None:
+    """Its own requests used to be counted, so an idle node showed a command every two seconds."""
+    (node,) = shop.nodes
+    with node.client() as client:
+        client.set("key", "value")
+    visit(browser, shop.url(node), 1280)
+    shows_keys(browser, "key")
+    samples = len(shop.fetch(node)["rates"]["commands"])
+    eventually(lambda: len(shop.fetch(node)["rates"]["commands"]) >= samples + 3)
+    assert shop.fetch(node)["rates"]["commands"][-2:] == [0, 0]
+
+
+def test_keys_of_every_kind_can_be_browsed(
+    shop: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    (node,) = shop.nodes
+    with node.client() as client, node.client(db=3) as other:
+        client.mset({f"visits:{number}": number for number in range(25)})
+        client.set("a:binary", b"\x80\x04\x00ok\n", ex=7200)
+        client.set("a:huge", "x" * 20_000_000)
+        client.set(f"a:{MARKUP}", MARKUP)
+        client.hset("a:hash", mapping={"name": "Zoë", "password": "sesame"})
+        client.rpush("a:list", *range(5000))
+        client.sadd("a:set", "red")
+        client.zadd("a:zset", {"ann": 1.5, "bob": 2})
+        client.xadd("a:stream", {"kind": "sale"}, id="1-1")
+        client.execute_command("remember", "a:user")
+        client.set("a:api_key", "sesame")
+        other.set("elsewhere", 1)
+    visit(browser, shop.url(node), width)
+    browser.shows("#databases", "database 0 35 keys")
+
+    search(browser, "a:*")
+    names = (MARKUP, "api_key", "binary", "hash", "huge", "list", "set", "stream", "user", "zset")
+    shows_keys(browser, *(f"a:{name}" for name in names))
+    cells = browser.texts("#keys td")
+    rows = {cells[at][2:]: cells[at + 1 : at + 5] for at in range(0, len(cells), 5)}
+    assert rows[MARKUP] == ["string", "28 B", "never", MARKUP]
+    assert rows["binary"] == ["string", "6 B", "in 2 h", r"\x80\x04\x00ok\n"]
+    assert rows["huge"] == ["string", "20 MB", "never", "x" * 160 + "…"]
+    assert rows["hash"] == ["hash", "2 fields", "never", '{"name": "Zoë", "password": (redacted)}']
+    assert rows["list"][:2] == ["list", "5,000 items"] and rows["list"][3].startswith('["0", "1"')
+    assert rows["set"] == ["set", "1 member", "never", '["red"]']
+    assert rows["zset"][3] == '{"ann": 1.5, "bob": 2.0}'
+    assert rows["stream"] == ["stream", "1 entry", "never", '{"1-1": {"kind": "sale"}}']
+    assert '"tags": ["new", 7]' in rows["user"][3]
+    assert "sesame" not in browser.text("body") and not browser.texts("main img")
+    look("keys")
+
+    search(browser, "visits:*")
+    pages = []
+    for number in (1, 2, 3):
+        if pages:
+            browser.click("#keys-next")
+        browser.shows("#keys-page", f"Page {number}")
+        browser.shows("#keys", "visits:")
+        pages.append(browser.texts("#keys td:first-child"))
+    assert sorted(key for page in pages for key in page) == sorted(f"visits:{n}" for n in range(25))
+    assert browser.evaluate("byId('keys-next').disabled")
+    browser.click("#keys-previous")
+    shows_keys(browser, *pages[1])
+
+    search(browser, "nothing*")
+    browser.shows("#keys-message", "No key that you may read matches")
+    search(browser, "")
+    browser.click("#databases button:last-child")
+    shows_keys(browser, "elsewhere")
+
+
+def test_keys_and_slow_commands_obey_the_users_rules(
+    shop: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    (node,) = shop.nodes
+    port = shop.http[node.nid]
+    users = {
+        "clerk": "+info +slowlog +scan +get %R~shop:* %W~staff:*",
+        "watcher": "+info +get ~*",
+        "default": "",
+    }
+    with node.client() as client:
+        client.mset({"shop:open": "yes", "staff:ann": "HIDDEN"})
+        client.hset("shop:prices", "pen", "HIDDEN")  # the clerk may call no command for hashes
+        client.execute_command("report", "staff:ann", 0.3, "HIDDEN")
+        client.execute_command("report", "shop:open", 0.15, "HIDDEN")
+        client.execute_command("orders.unlock", "HIDDEN")
+        for name, rules in users.items():
+            client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
+
+    visit(browser, shop.url(node), width)
+    browser.shows("#keys-message", "Log in as a user who may call INFO, and SCAN")
+    browser.shows("#slow-message", "SLOWLOG")
+    assert browser.text("#keys-login") == browser.text("#slow-login") == "Log in"
+    assert "shop:open" not in browser.text("body")
+
+    browser.log_in("clerk", "word")
+    browser.click("#keys-login")
+    shows_keys(browser, "shop:open")
+    browser.shows("#slow", "ORDERS.UNLOCK")
+    assert browser.texts("#slow td:first-child")[:2] == ["REPORT", "REPORT shop:open"]
+    assert 300 <= int(browser.text("#slow td:nth-child(2)").removesuffix(" ms")) < 1000
+    look("slow")
+
+    for path in ("/keys.json", "/slow.json"):
+        status, text, _ = ask(port, path, **login("clerk", "word"))
+        assert status == 200 and "HIDDEN" not in text and "staff" not in text
+        assert ask(port, path, **login("watcher", "word"))[0] == 401
+        assert ask(port, path, **login("clerk", "wrong"))[0] == 401
+        assert "staff:ann" in ask(port, path, **login("default", "word"))[1]
+    assert ask(port, "/keys.json?database=3", **login("clerk", "word"))[0] == 401  # no SELECT
+    for query in ("cursor=x", "cursor=-1", f"cursor={2**32}", "database=99", "database=-1"):
+        assert ask(port, f"/keys.json?{query}", **login("default", "word"))[0] == 400
+
+
+def test_a_search_of_a_million_keys_takes_only_short_steps(
+    shop: PagedCluster, browser: Browser
+) -> None:
+    """The slow log times each step. One pass over all keys would take 70 ms or more."""
+    (node,) = shop.nodes
+    with node.client() as client:
+        for start in range(0, 1_000_000, 5000):
+            client.mset({f"session:{number}": 1 for number in range(start, start + 5000)})
+        client.config_set("slowlog-log-slower-than", 0)
+        client.config_set("slowlog-max-len", 10_000)
+        visit(browser, shop.url(node), 1280)
+        search(browser, "*nothing*")
+        browser.shows("#keys-message", "No key that you may read matches")
+        search(browser, "session:765432")
+        shows_keys(browser, "session:765432")
+        entries = client.execute_command("SLOWLOG", "GET", 10_000)
+    steps_us = sorted(entry[2] for entry in entries if entry[3] == ["status page"])
+    assert len(steps_us) > 100
+    assert steps_us[len(steps_us) * 9 // 10] < 10_000  # a busy host may stretch a few
+
+
+@pytest.mark.timeout(600)
+def test_a_member_of_release_0_10_has_no_link(tmp_path: Path, browser: Browser) -> None:
+    with PagedCluster(tmp_path, 3) as cluster:
+        first, second, old = cluster.nodes
+        for node in cluster.nodes:
+            node.env = released(PREVIOUS[10])
+        cluster.start()
+        for node in (first, second):
+            node.stop()
+            node.env = {}
+            node.start()
+            cluster.wait_ready()
+        visit(browser, cluster.url(first), 1280)
+        browser.shows("#health", "Healthy")
+        browser.shows(cell(second, 4), VERSION)
+        assert browser.texts("#members a") == [f"Node {second.nid}"]
+        assert browser.text(cell(old, 4)) == "–"
+        assert "malformed" not in old.text()
