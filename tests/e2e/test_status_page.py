@@ -5,6 +5,7 @@ The tests leave screenshots in build/screenshots, for a person to look at.
 
 from __future__ import annotations
 
+import gc
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -12,10 +13,11 @@ from pathlib import Path
 import pytest
 import redis
 
+from pyraft_fast import RaftNode
 from pyraft_fast._version import VERSION
 from tests import ROOT
 from tests.e2e.browser import Browser
-from tests.e2e.cluster import Node, eventually
+from tests.e2e.cluster import WAIT_SECONDS, Node, eventually
 from tests.e2e.http_client import ask, login
 from tests.e2e.pages import PagedCluster, customers
 from tests.e2e.released import PREVIOUS, released
@@ -122,11 +124,13 @@ def test_a_reader_follows_a_failover_from_page_to_page(
     browser.shows("#health", "Only 1 of 3 voters can be reached, and 2 are needed")
     colours.add(browser.style("#health", "backgroundColor"))
     assert len(colours) == 3
+    eventually(lambda: not browser.texts("#parts button"))  # the state cannot be read now
     look("majority-lost")
 
     old.start()
     second.start()
     browser.shows("#health", "Healthy")
+    browser.shows("#parts", "items")
 
 
 def test_a_follower_shows_how_far_a_dead_member_lags(
@@ -358,3 +362,18 @@ def test_a_member_of_release_0_10_has_no_link(tmp_path: Path, browser: Browser) 
         assert browser.texts("#members a") == [f"Node {second.nid}"]
         assert browser.text(cell(old, 4)) == "–"
         assert "malformed" not in old.text()
+
+
+def test_the_steps_of_a_search_leave_no_garbage(tmp_path: Path) -> None:
+    """Garbage would start a collection, which walks all keys of the node at once."""
+    with RaftNode("1", "127.0.0.1:0", folder=tmp_path) as node:
+        node.call("set", "a", "1")
+        step = node.engine.status.search_keys("default", 0, "*")
+        gc.collect()
+        gc.disable()
+        try:
+            for _ in range(500):
+                assert step(0, 10).get(WAIT_SECONDS)["scanned"] == 1
+            assert gc.collect() < 500
+        finally:
+            gc.enable()

@@ -371,21 +371,30 @@ class EngineCalls:
 
     def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:
         """`read` in this process, even if `remote` is set."""
-        pending = PendingRead(name)
+        return self.repeated_read(name, function)()
 
-        def begin(service: NodeService) -> None:
-            command = BoundCommand(
-                name,
-                lambda node, words: function(),
-                1,
-                UNLIMITED,
-                service.replica.agreement.dispatch_table.failures,
-            )
-            command.read = True
+    def repeated_read(self, name: str, function: Callable[[], object]) -> Callable[[], PendingRead]:
+        """Return a function that runs the same `read_here` each time it is called.
+
+        Those reads share one command. A command refers to itself, so thousands of them would start
+        a garbage collection, which takes about 70 ms in a node with a million keys.
+        """
+        command: BoundCommand | None = None
+
+        def begin(pending: PendingRead, service: NodeService) -> None:
+            nonlocal command
+            if command is None:
+                failures = service.replica.agreement.dispatch_table.failures
+                command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, failures)
+                command.read = True
             waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)  # called if the caller gives up
             service.replica.flush_replies()
 
-        self.in_loop_soon(pending, begin)
-        return pending
+        def read() -> PendingRead:
+            pending = PendingRead(name)
+            self.in_loop_soon(pending, partial(begin, pending))
+            return pending
+
+        return read

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 import threading
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol, cast
 
@@ -173,12 +174,21 @@ class EngineStatus:
             "status page", partial(host.machines.preview, machine, part, offset, key)
         )
 
-    def search_keys(
-        self, login: str, database: int, pattern: str, cursor: int, count: int
-    ) -> Future:
-        """Run one step of a search for the keys that a user may read; see `browsing.keys`."""
-        step = partial(search_step, self._host.store, login, database, pattern, cursor, count)
-        return self._calls.read_here("status page", step)
+    def search_keys(self, login: str, database: int, pattern: str) -> Callable[[int, int], Future]:
+        """Return `step(cursor, count)`, which finds keys that a user may read, one step at a time.
+
+        See `browsing.keys`.
+        """
+        search = partial(search_step, self._host.store, login, database, pattern)
+        position = (0, 0)
+        read = self._calls.repeated_read("status page", lambda: search(*position))
+
+        def step(cursor: int, count: int) -> Future:
+            nonlocal position
+            position = cursor, count
+            return read()
+
+        return step
 
     def slow_commands(self, login: str) -> Future:
         """List the slowest recent commands for a user; see `browsing.slow_commands`."""

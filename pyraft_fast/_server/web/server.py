@@ -104,10 +104,8 @@ class WebHost(Protocol):
     def preview(self, machine: str, part: str, offset: int, key: str | None) -> Future:
         """Return a future of a page of `machines._preview`."""
 
-    def search_keys(
-        self, login: str, database: int, pattern: str, cursor: int, count: int
-    ) -> Future:
-        """Return a future of one step of `_server.clients.browsing.keys`."""
+    def search_keys(self, login: str, database: int, pattern: str) -> Callable[[int, int], Future]:
+        """Return a function that runs one step of `_server.clients.browsing.keys`."""
 
     def slow_commands(self, login: str) -> Future:
         """Return a future of the slowest recent commands, as this user may see them."""
@@ -310,7 +308,7 @@ class Web:
         if database:
             await self._check_reader(request, ["SELECT", str(database)])
         count = min(max(_number_in(request, "count", PAGE_KEYS), 1), PAGE_KEYS)
-        step = partial(self._node.search_keys, login, database, request.query.get("match") or "*")
+        step = self._node.search_keys(login, database, request.query.get("match") or "*")
         return _answer(await find_keys(step, _number_in(request, "cursor", 0), count))
 
     async def _slow(self, request: web.Request) -> web.Response:

@@ -2,6 +2,7 @@
 "use strict";
 
 const SHORT_LENGTH_MAX = 12; // a longer value may be wrapped or cut
+const ANSWER_MS_MAX = 500; // after that, the next update takes the old listing away
 const DATE = /^\d{4}-\d\d-\d\d([T ][\d:.]+(Z|[+-][\d:]+)?)?$/;
 
 function valueClass(text) {
@@ -20,6 +21,7 @@ class StateView {
     this.query = null; // the machine, and perhaps its part, the offset and a key
     this.page = null; // the latest answer
     this.pending = null; // the query that is on its way
+    this.askedAt = 0; // when that query was sent
     this.isRefused = false;
     this.drawn = new Map(); // the data in each element
     const turns = {
@@ -51,7 +53,9 @@ class StateView {
     if (!machines.length) return;
     if (!machines.some(({ name }) => name === this.query?.machine)) this.query = { machine: machines[0].name };
     this.showMachines();
-    if (!this.isRefused && this.pending !== this.query) this.load(false);
+    if (this.isRefused) return;
+    if (this.pending !== this.query) this.load(false);
+    else if (Date.now() - this.askedAt > ANSWER_MS_MAX) this.showFailure("The node has not answered yet.");
   }
 
   open(query, mayPrompt = false) {
@@ -71,6 +75,7 @@ class StateView {
   async load(mayPrompt) {
     const query = this.query;
     this.pending = query;
+    this.askedAt = Date.now();
     try {
       const url = `state.json?${new URLSearchParams(query)}${mayPrompt ? "" : "&quiet"}`;
       const answer = await fetch(url);
@@ -82,7 +87,7 @@ class StateView {
       query.part = this.page.part;
       this.showPage(this.page);
     } catch (error) {
-      if (query === this.query) this.showControls(`${error.message}.`, false);
+      if (query === this.query) this.showFailure(`${error.message}.`);
     } finally {
       if (this.pending === query) this.pending = null;
     }
@@ -102,6 +107,12 @@ class StateView {
       const remark = `version ${version}, ${count(items)} item${items === 1 ? "" : "s"}`;
       return this.tab(name, remark, name === chosen, { machine: name });
     }));
+  }
+
+  // The counts of an earlier answer could contradict the one beside the machine's name.
+  showFailure(message) {
+    this.draw("parts", null, () => []);
+    this.showControls(message, false);
   }
 
   showControls(message, hasPages) {
