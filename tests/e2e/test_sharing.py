@@ -377,6 +377,23 @@ def test_the_shutdown_command_stops_the_node_in_all_workers(server: Server) -> N
 
 
 @pytest.mark.long
+def test_a_takeover_that_raises_stops_the_node_with_the_reason(
+    server: Server, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Otherwise the worker would keep the lock, and its server would run on without a node."""
+
+    def import_another_release(self: Node) -> None:
+        raise ImportError("the package was replaced")
+
+    owner = server.worker()
+    node = server.node()
+    monkeypatch.setattr(Node, "_start_web", import_another_release)
+    owner.kill()
+    assert node.join(WAIT_SECONDS)
+    assert "this node stops: the package was replaced" in caplog.text
+
+
+@pytest.mark.long
 def test_a_relay_client_that_stops_fails_its_waits_and_can_start_again(server: Server) -> None:
     server.worker()
     with shared_node(server.folder, server.port) as node:

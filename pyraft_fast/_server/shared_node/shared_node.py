@@ -615,7 +615,7 @@ class SharedNode:
                     is_owner = True
                 self._serve()
                 break
-            except RaftException as error:
+            except Exception as error:  # a late import fails if the package has been replaced
                 if not left and not self._is_ending.is_set():
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
