@@ -426,6 +426,8 @@ class Machine:
             "eviction": shape.eviction, "history_seconds": simulation.histories.duration_seconds,
             **shape.settings(f"{simulation.seed} {self.nid}", self.starts),
         }  # fmt: skip
+        if simulation.seed % 8 == 7:  # no page is served, but the members exchange their cards
+            flags["http"] = ":8010"
         if "priorities" in shape.features:
             flags["priority"] = Random(f"{simulation.seed} {self.nid}").choice((0, 1, 1, 2, 3))
         if shape.features:
