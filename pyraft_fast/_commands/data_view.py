@@ -54,7 +54,10 @@ class DataView:
         return self.store.ttl
 
     def now(self) -> float:
-        """The time of the running command, in epoch seconds. No two writes get the same."""
+        """The time of the running command, in epoch seconds.
+
+        No two runs of write handlers or scripts get the same time.
+        """
         return self.store.moment_us / 1_000_000
 
     def check_ttl(self, key: str) -> bool:

@@ -185,7 +185,7 @@ RESERVED_MEMBERS: Final = 10  # the catalog has the enum members that only some 
 FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them from being renewed
 
 # Level 11, release 0.11
-MOMENTS: Final = 11  # no two handlers, scripts or writes of machines see the same microsecond
+MOMENTS: Final = 11  # no two handlers or scripts see the same microsecond, nor two machine writes
 # A script's data also pay for a few slow commands per element, such as PFMERGE. LPOS and LINSERT
 # are charged for the part of a list that they read.
 SCRIPT_ALLOWANCES: Final = 11
