@@ -58,7 +58,7 @@ from pyraft_fast._storage.lock import (
     record_holder,
 )
 from pyraft_fast._storage.names import calls_socket_name, socket_name
-from pyraft_fast.errors import ConfigError, RaftException, StartError
+from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
