@@ -311,8 +311,10 @@ class Dispatcher:
             command.stats.calls += 1
             client.reply(command.function(client, words))
         else:
-            # Earlier reads that need no round get out of the way first.
-            self._run_reads()
+            # Earlier reads that need no round get out of the way first. But no-ops join a write's
+            # batch, so that both see the same time, and the same items have expired for them.
+            if not (command.write and client.noop_writes):
+                self._run_reads()
             if not self._state.may_dispatch():
                 return WaitReason.ANSWERS  # the client has to read their replies
             if command.write and client.budget.admits(client, command, words):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._ipc.ring import SOLE_VOTER
-from tests.unit.server.fake import FakeLog, eventually, running
+from tests.unit.server.fake import FakeLog, eventually, running, service
 from tests.unit.server.reads.leases import LEADER, NO_LEADER, Clock, gate, info, show_lease
 
 
@@ -95,3 +95,17 @@ def test_a_linearizable_read_trusts_only_the_lease_of_a_sole_voter(tmp_path: Pat
         show_lease(node, clock, len(log.records), 10)
         assert (client.ask("GET k"), log.by_lease) == ("1", [False, False])
         assert info(node)["reads_linearizable"] == 3
+
+
+def test_a_no_op_is_logged_with_the_write_behind_it(tmp_path: Path) -> None:
+    """At the time of reads it could find an item that has expired by the time of that write."""
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask("SADD s a")
+        node.in_loop(lambda: gate(node).set_voters(1))
+        show_lease(node, Clock(node), len(log.records), SOLE_VOTER + 10)
+        service(node).front.dispatch_table.known["SADD"].noop_score = 48
+        entries = len(log.records)
+        assert (client.ask("SADD s a"), len(log.records)) == (0, entries)
+        assert client.ask("SADD s a", "SET k 1") == [0, "OK"]
+        assert b"SADD" in bytes(log.records[entries])
