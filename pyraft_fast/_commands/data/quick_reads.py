@@ -14,7 +14,7 @@ from pyraft_fast._native._entry import Packed
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import Words, integer, option
 
-ELEMENTS_MAX: Final = 1000  # which take well under a millisecond
+ELEMENTS_MAX: Final = 128  # which take under a millisecond, unless each has many kilobytes
 _PACKED: Final[type] = Packed  # mypyc looks an imported name up at each use
 
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands import running_loop
+from pyraft_fast._commands.data.quick_reads import ELEMENTS_MAX
 from pyraft_fast._commands.gate import still_loading
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._native._ahead import warm_reads
@@ -213,7 +214,7 @@ class Reader:
             words = run.words[position]
             if position == prefetched:
                 prefetched += self._prefetch(command, run)
-            if not (output.is_empty or command.is_quick or self._is_quick_call(command, words)):
+            if not (output.is_empty or self._is_quick_call(command, words)):
                 output.send()
                 stopwatch.start()
 
@@ -237,6 +238,8 @@ class Reader:
                 return
 
     def _is_quick_call(self, command: BoundCommand, words: Words) -> bool:
+        if command.is_quick:
+            return len(words) <= ELEMENTS_MAX  # MGET takes any number of keys
         try:
             return command.quick_if is not None and command.quick_if(words)
         except RaftException:

@@ -75,7 +75,8 @@ def test_replies_stay_during_a_quick_read(clients, line):
     [
         "KEYS *",
         "LRANGE long 0 -1",
-        "LRANGE long 0 1999",
+        "LRANGE long 0 199",
+        pytest.param("MGET" + " k" * 200, id="MGET of many"),
         "SMEMBERS large",
         "SUNION small large",
         "EVAL_RO 'return 1' 0",
