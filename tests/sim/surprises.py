@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import inspect
 import os
 import sys
 from types import FrameType
@@ -33,7 +34,9 @@ def arm(machine: Machine, process: Process, calls: int, is_shallow: bool) -> Non
         if is_shallow and not _is_busy_turn(frame.f_back):
             return
         if _is_product(frame) and _is_product(frame.f_back) and (calls := calls - 1) <= 0:
-            if _is_checking(frame) or not nemesis.may_strike:
+            # Closing a generator counts as a call too, but Python ignores an exception there.
+            is_generator = frame.f_code.co_flags & inspect.CO_GENERATOR
+            if is_generator or _is_checking(frame) or not nemesis.may_strike:
                 return
             machine.was_surprised = True
             machine.log_event("has an exception in %s", frame.f_code.co_name)

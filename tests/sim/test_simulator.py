@@ -16,6 +16,7 @@ from tests import ROOT
 from tests.sim import Options, Violation, checks, clients, features, simulate
 from tests.sim.consumers import Consumers
 from tests.sim.disk import PHASES
+from tests.sim.histories import Histories
 from tests.sim.listeners import Listeners
 from tests.sim.nemesis import FAULTS
 from tests.sim.queues import Queues
@@ -121,6 +122,7 @@ def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.M
     used: list[str] = []
     for name in ("create", "open", "stat", "rename", "unlink", "listdir", "free_bytes"):
         monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
+    monkeypatch.setattr(Histories, "check", lambda _: None)  # it runs `restore` on real copies
     before = len(os.listdir("/proc/self/fd"))
     simulate(24)
     assert not used

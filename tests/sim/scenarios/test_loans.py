@@ -276,13 +276,15 @@ def test_a_restarted_leader_is_not_the_sole_voter_while_its_loan_runs() -> None:
 def test_a_lender_that_steps_down_elects_nobody_while_its_loan_runs(cluster: Cluster) -> None:
     """The rival hears nothing for a while. Then the leader learns of a newer term from it."""
     leader, (node, rival) = cluster.leader(), cluster.followers()
-    cluster.cut(rival)
+    # A cut would close the rival's links, and the loan could end before they are up again.
+    rival.raft.step = lambda message: None
     cluster.run(0.4)
     reader = holding(cluster, node)
-    cluster.heal()
+    del rival.raft.step
     cluster.cut(node)
     rival.raft.become_follower(rival.raft.term + 1, "")  # as after an election that it lost
     cluster.run_until(lambda: not leader.raft.is_leader)
+    assert node.service.replica.paths.read_queue.is_leased()
     rival.raft.election_elapsed = rival.raft.election_timeout
     cluster.client(rival).call("set", "k", "new")
     assert reader.send("get", "k").error.startswith("CLUSTERDOWN")
