@@ -12,6 +12,7 @@ from pyraft_fast._server.dispatch.command_stats cimport Stopwatch
 from pyraft_fast._commands.gate cimport Gate
 
 cdef Bounds bounds
+cdef Py_ssize_t ELEMENTS_MAX
 
 
 cdef class Reader:
