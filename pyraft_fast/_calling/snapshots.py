@@ -27,7 +27,7 @@ from pyraft_fast._ipc.spawn import interpreter
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._storage.inputs import unpacked
-from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._storage.names import NodeFile, nids, restored_nids
 from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast._store.agreement import LEVEL_MIN, MACHINES, read_agreement
 from pyraft_fast._store.codes import DATABASE
@@ -60,7 +60,7 @@ def open_snapshot(
     our logger.
     """
     with ExitStack() as stack:
-        path = os.fspath(source)
+        path = _restored_in(os.fspath(source))
         if os.path.isdir(path):
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="pyraft-fast-"))
             path = _restore(path, folder, until, program, accept_changes)
@@ -71,6 +71,15 @@ def open_snapshot(
     # The copy is in memory, so any temporary files are gone before the caller's block begins.
     with copy as found:
         yield found
+
+
+def _restored_in(path: str) -> str:
+    """The snapshot in a folder that `restore` has made and no node has used yet, or else `path`."""
+    listed = os.listdir(path) if os.path.isdir(path) else []
+    restored = restored_nids(listed)
+    if len(restored) == 1 and not nids(listed):
+        return NodeFile.LOAD.path(path, restored[0])
+    return path
 
 
 def _restore(
