@@ -222,7 +222,7 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
             client.command("ACL", "SETUSER", "default", ">word")
         shows("#message", "Log in as a user")
         shows("#commands .error", "SLOWLOG")
-        assert "120" not in browser.text("#data").rpartition("single values")[2]
+        assert not browser.text("#rows") and not browser.text("#parts")
         dev.type(str(old % 3 + 1))
         shows("#lost", "This node cannot be reached")
         assert browser.errors == []

@@ -165,8 +165,14 @@ def test_a_second_set_of_machines_keeps_its_data_and_is_reported(made):
     node.kill()  # so that the new release has to replay those calls
     node.start()
     eventually(lambda: "own copy of these machines" in tool("status", made[0].addr).stdout)
-    with pytest.raises(redis.exceptions.AskError):
-        eventually(lambda: ask(node, "TALLY.ADD"))
+
+    def is_redirected():
+        """The command is unknown until the node has heard from group 0."""
+        with pytest.raises(redis.ResponseError) as caught:
+            ask(node, "TALLY.ADD")
+        return isinstance(caught.value, redis.exceptions.AskError)
+
+    eventually(is_redirected)
     assert f"total: int = {total}" in tool("state", "tally", "-a", node.addr).stdout
 
 
