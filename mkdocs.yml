@@ -56,38 +56,30 @@ nav:
   - Program:
       - handlers.md
       - machines.md
-      - values.md
       - indexes.md
       - timers.md
       - calls.md
       - web.md
       - background.md
       - ready.md
-      - testing-programs.md
-      - debugging.md
+      - testing.md
       - changing.md
-      - large-jobs.md
-      - migrations.md
-      - zookeeper.md
   - Operate:
-      - deploy-app.md
-      - production.md
+      - deploy.md
       - operations.md
       - sizing.md
-      - deployment.md
       - backup.md
-      - erasing.md
       - security.md
       - monitoring.md
-      - upgrading.md
       - troubleshooting.md
-      - sharding.md
+  - Newer parts:
+      - groups.md
+      - zookeeper.md
   - Look up:
       - api.md
       - commands.md
       - settings.md
       - limits.md
-      - edge-cases.md
       - performance.md
       - CHANGELOG.md
       - advisories.md

@@ -59,7 +59,12 @@ class NodeContextManager(Lifecycle):
     # In a thread
 
     def __enter__(self: SelfT) -> SelfT:
-        """Start the node and wait until it can answer. See `start` and `wait_ready` for errors."""
+        """Start the node and wait until it can answer. See `start` and `wait_ready` for errors.
+
+        This waits for the other members without a time limit. To set one, call `start()` and
+        `wait_ready(30)`. In the block, Ctrl-C raises KeyboardInterrupt, and SIGTERM and SIGHUP end
+        the program with status 0. Your own signal handlers stay, and must call `shutdown()`.
+        """
 
         def end() -> NoReturn:
             raise SystemExit(0)
@@ -83,7 +88,8 @@ class NodeContextManager(Lifecycle):
 
     async def __aenter__(self: SelfT) -> SelfT:
         """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
-        loop = self._supervisor.loop = asyncio.get_running_loop()
+        loop = asyncio.get_running_loop()
+        self._supervisor.run_tasks_in(loop)
         self._with_block.coroutine = asyncio.current_task()
         self._with_block.is_signalled = False
 
@@ -152,7 +158,8 @@ class NodeContextManager(Lifecycle):
                 if not self._with_block.is_signalled:
                     raise
             finally:
-                self._supervisor.loop = self._with_block.coroutine = None
+                self._supervisor.run_tasks_in(None)
+                self._with_block.coroutine = None
 
         # If we have cancelled the block because of a signal, exit without a traceback.
         if self._with_block.is_signalled and is_cancelled:

@@ -13,7 +13,6 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from pyraft_fast import Index, Machine, RaftNode, Table, read, write
-from pyraft_fast.client import Client
 from pyraft_fast.errors import NoAnswer
 from pyraft_fast.ready import Changed, Config, Queue
 from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, connect, eventually, free_port
@@ -23,7 +22,7 @@ from tests.support.manual import DOCS, blocks
 
 @dataclass
 class Order:
-    state: str
+    customer: str
     created: int | None
 
 
@@ -31,12 +30,12 @@ class Shop(Machine):
     is_set_up: bool = False
     sessions: Table[str, str]
     orders: dict[int, Order]
-    by_state: Index[Order] = Index("orders", "state", "created")
+    by_customer: Index[Order] = Index("orders", "customer", "created")
 
     @write
     def set_up(self) -> None:
         self.is_set_up = True
-        self.orders.update({1: Order("new", None), 2: Order("new", 5)})
+        self.orders.update({1: Order("ann", None), 2: Order("ann", 5)})
 
     @read
     def is_open(self) -> bool:
@@ -44,7 +43,7 @@ class Shop(Machine):
 
     @read
     def dates(self, query: str) -> list[int | None]:
-        return [order.created for order in eval(query, {"by_state": self.by_state})]
+        return [order.created for order in eval(query, {"by_customer": self.by_customer})]
 
     @write
     def expires_after(self, code: str) -> bool:
@@ -112,9 +111,9 @@ def test_a_lifespan_of_your_own_shares_its_loop_with_leader_tasks(tmp_path: Path
 
 
 def test_a_subscript_finds_items_that_the_whole_index_skips(node: RaftNode) -> None:
-    exec(recipe("machines.md", "sync[Shop].set_up"), {"node": node, "Shop": Shop})
-    assert node.sync[Shop].dates(recipe("indexes.md", "by_state.values()")) == [5]
-    assert node.sync[Shop].dates(recipe("indexes.md", '"new", None')) == [None]
+    node.retrying().sync[Shop].set_up()
+    assert node.sync[Shop].dates(recipe("indexes.md", "by_customer.values()")) == [5]
+    assert node.sync[Shop].dates(recipe("indexes.md", '"ann", None')) == [None]
 
 
 def test_an_expiry_is_set_and_removed(node: RaftNode) -> None:
@@ -134,25 +133,23 @@ def test_a_setting_is_changed_only_from_the_version_that_was_read(node: RaftNode
 
 
 def test_a_second_get_receives_the_job(node: RaftNode) -> None:
-    names = {"node": node, "Mail": Mail}
-    exec(recipe("edge-cases.md", "call ="), names)
+    call = node[Mail].take(wait=None)
     with pytest.raises(NoAnswer):
-        names["call"].get(0.05)
+        call.get(0.05)
     node.sync[Mail].put("ann")
-    assert names["call"].get(WAIT_SECONDS).body == "ann"
+    assert call.get(WAIT_SECONDS).body == "ann"
 
 
-def test_data_are_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Path) -> None:
-    node.sync[Seats].book("a1", "ann")
+def test_a_key_is_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Path) -> None:
     node.call("set", "colour", "red")
     assert command("backup", node.addr, tmp_path / "b")[0] == 0
-    node.sync[Seats].book("a1", "bob")
     node.call("flushall")
     assert command("restore", tmp_path / "b", "-i", 1, "--dir", tmp_path / "new")[0] == 0
 
-    with new_node(tmp_path / "new") as restored:
-        with Client(node.addr) as live, Client(restored.addr) as old:
-            exec(recipe("backup.md", "live[Seats]"), {"live": live, "old": old, "Seats": Seats})
-        with connect(node.port) as live, connect(restored.port, decode_responses=False) as old:
-            exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
-    assert (node.sync[Seats].owner("a1"), node.call("get", "colour")) == ("ann", "red")
+    with (
+        new_node(tmp_path / "new") as restored,
+        connect(node.port) as live,
+        connect(restored.port, decode_responses=False) as old,
+    ):
+        exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
+    assert node.call("get", "colour") == "red"

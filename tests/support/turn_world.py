@@ -210,7 +210,11 @@ class ScriptedNode:
             deadlines=None,
             level=LEVEL,
             outcome=SimpleNamespace(log=[]),
-            databases=SimpleNamespace(enter=lambda _: SimpleNamespace(data={}), first_keys={}),
+            databases=SimpleNamespace(
+                attach_once=lambda once: None,
+                enter=lambda _: SimpleNamespace(data={}),
+                first_keys={},
+            ),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),
         )
@@ -259,7 +263,6 @@ class ScriptedNode:
             table,
             self.proposer,
             gate,
-            self.senders_to_flush,
             self.noted("members"),
             track,
         )

@@ -77,6 +77,7 @@ class Front:
         flush_soon: Callable[[], None],
         members: Callable[[], Members],
         last_id: int = 0,
+        translate: Callable[[list[str]], None] | None = None,
     ) -> None:
         self.loop = loop
         self.flush_soon = flush_soon
@@ -91,11 +92,11 @@ class Front:
         self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
 
         self.clients: dict[int, Client] = {}  # by id; see also `connection.connections_of`
-        self.workers: dict[ProcessClient, None] = {}  # a web server's other workers
+        self.processes: dict[ProcessClient, None] = {}  # a web server's other workers
         self.held: dict[Client, None] = {}  # see `hold`
         self.monitors: dict[Client, None] = {}
         self.promised: dict[Key, int] = {}  # by key: blocked commands whose pop is in flight
-        self.translate: Callable[[list[str]], None] | None = None  # for `rename-command`
+        self.translate = translate  # maps the names from `rename-command` back to the real ones
         self.members = members
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
@@ -118,7 +119,7 @@ class Front:
     def limit_clients(self, settings: Settings) -> None:
         """Apply the configured limits on the number of clients and on their memory."""
         self.clients_max = settings.clients_allowed
-        self.memory.bytes_max = settings.clients_bytes_max
+        self.memory.limit_to(settings.clients_bytes_max)
         self.limits.choose(settings)
         self.subscriber_bytes_max = self.limits.output["pubsub"].hard_bytes or OUTPUT_BYTES_MAX
 
@@ -205,7 +206,7 @@ class Front:
         senders: list[Requester | Client | ProcessClient] = [
             *self.proposer.senders_to_flush,
             *self.clients.values(),
-            *self.workers,
+            *self.processes,
         ]
         for sender in senders:
             sender.drop_replies(error)
@@ -217,6 +218,9 @@ class Front:
     def mark_connected(self) -> None:
         """Undo `mark_cut_off`."""
         self.is_cut_off = False
+
+    def begin_parting(self) -> None:
+        self.is_parting = True
 
     def is_stopping(self) -> bool:
         """Whether the node shuts down. After a removal, the gate has another error."""
@@ -240,8 +244,8 @@ class Front:
 
     def close_clients(self) -> None:
         """Flush and close all connections."""
-        for worker in list(self.workers):
-            worker.close()
+        for process in list(self.processes):
+            process.close()
         for client in list(self.clients.values()):
             client.close_now()
 
@@ -253,5 +257,5 @@ class Front:
         with open(os.devnull, "rb") as null:
             for client in self.clients.values():
                 client.release_socket(null.fileno())
-            for worker in self.workers:
-                os.dup2(null.fileno(), worker.fd, inheritable=False)
+            for process in self.processes:
+                os.dup2(null.fileno(), process.fd, inheritable=False)

@@ -95,12 +95,12 @@ class Engine:
         """Get the folder's lock from `duplicate`, whose owner holds it. None undoes that."""
         self._borrowed_lock = duplicate
 
-    def accept_workers(self, port: ProcessPort) -> None:
-        """Also serve a web server's other workers, at each start until `close_worker_port`."""
+    def open_process_port(self, port: ProcessPort) -> None:
+        """Also serve a web server's other workers, at each start until `close_process_port`."""
         self.process_port = port
 
-    def close_worker_port(self) -> None:
-        """Close the socket that `accept_workers` was given, if any."""
+    def close_process_port(self) -> None:
+        """Close the socket that `open_process_port` was given, if any."""
         if self.process_port is not None:
             self.process_port.listener.close()
             self.process_port = None
@@ -177,7 +177,7 @@ class Engine:
         service = NodeService(self._host, self.settings, self._callbacks, loop, spawn)
         service.stopped.add_serving_callback(lambda _: loop.call_soon(loop.stop))
         self.thread.attach(service)
-        self.settings.on_change = self._settings_changed
+        self.settings.report_changes_to(self._settings_changed)
         self._callbacks.start()
 
         # A failed start closes our listeners. The original of this one must last for another try.

@@ -50,8 +50,8 @@ HANDLER: Final = Caller(is_nested=True)
 CALLS_PER_TURN: Final = 1024  # in-process commands dispatched before sockets are polled again
 NOT_RUNNING: Final = "the node is not running; the command was not executed"
 NOT_STARTED: Final = (
-    f"{NOT_RUNNING}. If another program runs the node, such as a web server, call it through "
-    "pyraft_fast.client.Client"
+    f"{NOT_RUNNING}. If another program runs the node, such as a web server or the parent of a "
+    "fork, call it through pyraft_fast.client.Client"
 )
 
 
@@ -76,6 +76,7 @@ class EngineCalls:
         self._host = host
         self._thread = thread
         self.remote: Callable[[], RemoteEngine | None] | None = None  # see `redirect`
+        self._on_early_call: Callable[[], None] = lambda: None
         self._calls: deque[Call] = deque()
         self._calls_queued = False  # `_dispatch_calls` is scheduled
         # The last service that has caught up and built its machines' indexes. `catch_up` waits for
@@ -85,6 +86,10 @@ class EngineCalls:
     def redirect(self, remote: Callable[[], RemoteEngine | None] | None) -> None:
         """Ask `remote` where each call should go. With None, all calls run in this process."""
         self.remote = remote
+
+    def report_early_calls_to(self, on_early_call: Callable[[], None]) -> None:
+        """Call `on_early_call` whenever a call fails because the node has never run here."""
+        self._on_early_call = on_early_call
 
     def elsewhere(self) -> RemoteEngine | None:
         """Return the node in another process that gets our calls, or None if they run here."""
@@ -292,7 +297,9 @@ class EngineCalls:
                 call = self._calls.popleft()
             except IndexError:
                 return
-            call.finish(TryAgain(NOT_RUNNING if self._thread.has_run else NOT_STARTED))
+            if not self._thread.has_run:
+                self._on_early_call()
+            call.finish(TryAgain(NOT_STARTED if self._thread.loop is None else NOT_RUNNING))
 
     def in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
@@ -326,6 +333,8 @@ class EngineCalls:
     def catch_up_here(self) -> Future:
         """`catch_up` in this process, even if `remote` is set."""
         future = Future(("catch up",))
+        if self._thread.loop is None and not self._thread.has_run:
+            self._on_early_call()
 
         def has_read(service: NodeService, reading: Future) -> None:
             # The data are current now, or `reading` has an error. But the first calls could still
@@ -362,21 +371,30 @@ class EngineCalls:
 
     def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:
         """`read` in this process, even if `remote` is set."""
-        pending = PendingRead(name)
+        return self.repeated_read(name, function)()
 
-        def begin(service: NodeService) -> None:
-            command = BoundCommand(
-                name,
-                lambda node, words: function(),
-                1,
-                UNLIMITED,
-                service.replica.agreement.dispatch_table.failures,
-            )
-            command.read = True
+    def repeated_read(self, name: str, function: Callable[[], object]) -> Callable[[], PendingRead]:
+        """Return a function that runs the same `read_here` each time it is called.
+
+        Those reads share one command. A command refers to itself, so thousands of them would start
+        a garbage collection, which takes about 70 ms in a node with a million keys.
+        """
+        command: BoundCommand | None = None
+
+        def begin(pending: PendingRead, service: NodeService) -> None:
+            nonlocal command
+            if command is None:
+                failures = service.replica.agreement.dispatch_table.failures
+                command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, failures)
+                command.read = True
             waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)  # called if the caller gives up
             service.replica.flush_replies()
 
-        self.in_loop_soon(pending, begin)
-        return pending
+        def read() -> PendingRead:
+            pending = PendingRead(name)
+            self.in_loop_soon(pending, partial(begin, pending))
+            return pending
+
+        return read

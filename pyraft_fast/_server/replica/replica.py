@@ -11,7 +11,7 @@ A replica's life
    over many turns, and calls `load_ended`. It does the same for a later one from another node.
 4. `_follow_log` asks for the entries after that. The first time, it lets clients connect.
 5. If consensus dies, `_ended` keeps the data and restarts it, which leads to step 2.
-6. To stop, the owner calls `refuse_unsent`, and then `drop_consensus`.
+6. To stop, the owner calls `begin_leaving`, and then `retire`.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import Header
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.cluster.cards import Cards
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.comparer import REPORT_PREFIX
@@ -152,6 +153,7 @@ class Replica:
             self.flush_replies,
         )
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
+        self.cards = Cards(settings.http or "", machines.driver.times, link.send_note, loop.time)
         channels = host.store.channels
         channels.attach_census(Census(loop, channels, self._census_peers, link.send_note))
 
@@ -177,6 +179,7 @@ class Replica:
         for subsystem in checks, paths, cluster, log, memory, agreement, machines:
             subsystem.second_passed(peers)
         self._housekeeping.second_passed()
+        self.cards.second_passed(peers)
 
     def settings_changed(self) -> None:
         for subsystem in self._subsystems:
@@ -190,6 +193,31 @@ class Replica:
         """Fail all commands with `error`, except for the writes that have left this node."""
         self.paths.refuse_unsent(error)
         self._owner.resume()  # sends the commands that are held at the gate through it again
+
+    def refuse_rest(self, error: RaftException) -> None:
+        """Refuse unsent commands, and then any that were waiting behind them.
+
+        No client may still wait for a sent write. Its replies would be out of order, and the loop
+        below would never end, since such a write cannot be refused.
+        """
+        is_awaited = True
+        while is_awaited:
+            self.refuse_unsent(error)
+            self.flush_replies()
+            is_awaited = self.paths.is_awaited()  # a refusal lets the next pipelined commands in
+
+    def begin_leaving(self) -> None:
+        for subsystem in self._subsystems:
+            subsystem.begin_leaving()
+
+    def apply_remaining(self) -> None:
+        self.turn.apply_remaining()
+
+    def retire(self, error: RaftException) -> None:
+        self.drop_consensus()  # answers the sent writes with UNCERTAIN
+        self.refuse_rest(error)
+        self.checks.monitor.stop()  # drops replies that wait for other nodes to confirm our data
+        self.cluster.retire()
 
     def drop_consensus(self) -> None:
         """Kill consensus, and fail everything that depends on it."""
@@ -261,6 +289,7 @@ class Replica:
         if not note.startswith(REPORT_PREFIX):
             census = self._host.store.channels.census
             for part in (
+                self.cards,
                 self.machines.leader_watch,
                 self.machines.supervisor,
                 self.agreement.versions,
@@ -340,7 +369,7 @@ class Replica:
 
     def snapshot_taken(self, index: int) -> None:
         self.checks.outcomes.snapshot_taken(index)
-        self.cluster.events.snapshot_taken(index)
+        self.cluster.events.snapshot_taken()
 
     def agreement_changed(self) -> None:
         self.cluster.clocks.agreed()

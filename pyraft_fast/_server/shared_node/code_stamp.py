@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS
-from pyraft_fast._server.shared_node.pinned_folder import RECORDS_PREFIX
+from pyraft_fast._server.shared_node.pinned_folder import PINS_PREFIX
 from pyraft_fast._storage.names import is_node_file
 
 SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
@@ -93,7 +93,7 @@ def _watchable_path(file: object) -> str:
         path = os.path.abspath(os.fsdecode(file))
     except OSError:  # the working directory is gone
         return ""
-    if f"/{RECORDS_PREFIX}" in path:
+    if f"/{PINS_PREFIX}" in path:
         # Every new worker rewrites this file of `pinned_folder`, which is no new release.
         return ""
     return "" if path.endswith(".pyc") or f"{path}/".startswith(SYSTEM_FOLDERS) else path
@@ -114,7 +114,7 @@ class LoadedFiles:
     release may add them. Logs and caches must not count, so we ignore a file that the import
     writes, or that is first read and then written after the import.
 
-    Create it in the thread that will import the program, and clear `importing_thread` afterwards.
+    Create it in the thread that will import the program, and call `end_import` afterwards.
     The hook runs in any thread, so the methods iterate over copies of the records.
     """
 
@@ -187,6 +187,9 @@ class LoadedFiles:
         finally:
             self.importing_thread = thread
 
+    def end_import(self) -> None:
+        self.importing_thread = None
+
     def _on_exec(self, code: object) -> None:
         path = getattr(code, "co_filename", "")
         if path.endswith(".py"):
@@ -240,12 +243,12 @@ class LoadedFiles:
                     if entry.is_symlink() and (target := os.path.realpath(entry)) in targets:
                         self._links[entry.path] = target
 
-    def changed_for(self, worker: CodeStamp) -> str:
+    def changed_for(self, stamp: CodeStamp) -> str:
         """Return a path that a worker would find changed, or "" if there is none.
 
         A worker that has started before this process cannot have newer files, and always gets "".
         """
-        if worker.taken_at < self._began_at:
+        if stamp.taken_at < self._began_at:
             return ""
 
         for path, version in self._versions.copy().items():

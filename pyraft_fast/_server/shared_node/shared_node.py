@@ -58,7 +58,7 @@ from pyraft_fast._storage.lock import (
     record_holder,
 )
 from pyraft_fast._storage.names import calls_socket_name, socket_name
-from pyraft_fast.errors import ConfigError, RaftException, StartError
+from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
@@ -167,7 +167,7 @@ class SharedNode:
         return self._lock_fd < 0
 
     @property
-    def is_worker(self) -> bool:
+    def is_server_child(self) -> bool:
         """Whether this is neither the first process of its server, nor a dedicated one."""
         return self._assignment is None and os.getpid() != self._server_pid
 
@@ -208,7 +208,7 @@ class SharedNode:
                 folder=self._folder,
                 nid=self._node.nid,
                 server_pid=self._server_pid,
-                worker_pid=os.getpid(),
+                sender_pid=os.getpid(),
             )
 
         startup.make_folder(self._folder)
@@ -341,7 +341,7 @@ class SharedNode:
         engine.borrow_lock(lambda: os.dup(self._lock_fd))
         try:
             for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
-            engine.accept_workers(ProcessPort(for_calls, family.is_trusted))
+            engine.open_process_port(ProcessPort(for_calls, family.is_trusted))
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
             # Without sockets, a worker can still use the node itself. A dedicated process would be
@@ -388,7 +388,7 @@ class SharedNode:
         def hold_calls() -> None:
             """Make this process's new calls wait for the next owner."""
             if self._local is not None:
-                self._local.is_leaving = True
+                self._local.begin_leaving()
             self._run_in_loop(self._use_remote().use, None)
 
         if not is_outdated.get(None):
@@ -413,11 +413,11 @@ class SharedNode:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
         if self._engine.process_port is not None:
             rendezvous.remove(self._folder, calls_socket_name(self._node.nid))
-            self._engine.close_worker_port()
+            self._engine.close_process_port()
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
         # The feed's listener is our `Journal`, which has passed changes on to the mirrors.
-        self._node.machines.feed.listener = None
+        self._node.machines.feed.detach()
         self._engine.borrow_lock(None)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
@@ -513,8 +513,7 @@ class SharedNode:
         """Send calls to the owner from now on. Without a `connection`, look for one first."""
         # If our node has stopped, it has marked the feed as ended. From now on the mirror fills
         # it, and it has no clients to inform.
-        self._node.machines.feed.listener = None
-        self._node.machines.feed.has_ended = False
+        self._node.machines.feed.reopen()
         remote = self._use_remote()
         self._start_standby(self._stand_by, remote, connection)
         return remote
@@ -533,8 +532,7 @@ class SharedNode:
             try:
                 connection = self._lock_or_connect()
             except (StartError, TimeoutError) as error:
-                # Callers are told the cause, without the advice that follows the semicolon.
-                remote.connections.why_not_ready = str(error).partition(";")[0]
+                remote.connections.mark_not_ready(str(error))
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
 
@@ -617,7 +615,7 @@ class SharedNode:
                     is_owner = True
                 self._serve()
                 break
-            except RaftException as error:
+            except Exception as error:  # a late import fails if the package has been replaced
                 if not left and not self._is_ending.is_set():
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
@@ -696,7 +694,7 @@ class SharedNode:
 
         # Our copies would keep the folder locked and the connections open after the parent's death.
         fds = self._socket_descriptors()
-        self._engine.close_worker_port()
+        self._engine.close_process_port()
         forks.release(fds)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)

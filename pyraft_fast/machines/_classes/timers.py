@@ -11,7 +11,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from pyraft_fast._output.loggers import get_logger
 
@@ -28,6 +28,10 @@ else:
 @dataclass
 class Timer:
     """A waiting call. If it has raised, `error` says what, and `due` is its next attempt.
+
+    The `arguments` are plain data: a record is a dict, an enum member is its value, and a Decimal
+    or a time is text. If that would be ambiguous, as for `date | str`, the type's name comes first:
+    `["date", "2027-03-01"]`.
 
     A timer that was set with `at` has an empty `clock`, and runs when the cluster's time of day
     reaches `due`. One that was set with `after`, or that waits for a retry, keeps its delay even
@@ -54,9 +58,18 @@ class Timers(Mapping[Any, Timer], Generic[M]):
     A timer replaces an earlier one with the same key. Keys are compared as text, and a timer that
     is set without a key gets a unique one. The field is a mapping of the waiting timers by key.
     Write `Timers["Shop"]` to have their calls type-checked.
+
+    Timers run in the order of their times, and then of their keys. An argument that you leave out
+    gets the default of the release that runs the timer. Arguments are validated again at that time,
+    when a `FutureDatetime` may be in the past, so pass a record's key rather than the record.
     """
 
     __slots__ = ()
+
+    def __new__(cls, *args: Any, **kwargs: Any) -> Timers[M]:
+        if cls is Timers:
+            raise TypeError("a node makes a machine's timers itself: write only `timers: Timers`")
+        return super().__new__(cls)
 
     @abstractmethod
     def after(self, seconds: float | timedelta, *, key: Any = None) -> M:
@@ -96,6 +109,10 @@ class LaterCalls:
             set_timer(*args, **kwargs)
 
         return call
+
+    def __call__(self, *args: Any, **kwargs: Any) -> NoReturn:
+        self.__is_used = True
+        raise TypeError("a timer's write is called by its name, as in timers.after(5).release(id)")
 
     def __del__(self) -> None:
         if not self.__is_used:
