@@ -1,4 +1,4 @@
-"""Draws the README's chart from the tables in docs/performance.md."""
+"""Draws the README's chart from the tables in the manual."""
 
 from __future__ import annotations
 
@@ -36,11 +36,12 @@ def figure(page: str, row: str, column: str) -> str:
             for heading, cell in zip(table[0], cells, strict=True):
                 if heading.strip().startswith(column):
                     return cell.split()[0].removesuffix("/s")
-    raise LookupError(f"performance.md has no table with the row {row!r} and the column {column!r}")
+    raise LookupError(f"the page has no table with the row {row!r} and the column {column!r}")
 
 
-def comparisons(page: str) -> list[tuple[str, list[tuple[str, str]]]]:
+def comparisons() -> list[tuple[str, list[tuple[str, str]]]]:
     """Return each comparison's title, and the names and figures of its sides. Ours is the first."""
+    page = (DOCS / "performance.md").read_text()
 
     def with_valkey(row: str) -> list[tuple[str, str]]:
         return [
@@ -49,12 +50,12 @@ def comparisons(page: str) -> list[tuple[str, list[tuple[str, str]]]]:
             ("the same with WAITAOF", figure(page, row, "with `WAITAOF`")),
         ]
 
-    times_pyraft = figure(page, "SET, 50 clients", "pyraft, 3 nodes")
+    sets = partial(figure, (DOCS / "from-pyraft.md").read_text(), "SET, 50 clients")
     transfers = partial(figure, page, "transfer, 64 tasks")
     return [
         (
-            "SET from 50 clients, relative to pyraft",
-            [(OURS, f"{times_pyraft}x"), ("pyraft, 3 nodes", "1x")],
+            "SET from 50 clients, against pyraft",
+            [(OURS, sets("3 nodes")), ("pyraft, 3 nodes", sets("pyraft, 3 nodes"))],
         ),
         (
             "Transfers between accounts, from 64 tasks",
@@ -67,14 +68,14 @@ def comparisons(page: str) -> list[tuple[str, list[tuple[str, str]]]]:
             "A handler on node.data against Lua, from 50 clients in pipelines",
             with_valkey("Python handler, 50 clients, pipelines of 16"),
         ),
-        ("SET from 50 clients", with_valkey("SET, 50 clients")),
+        ("SET from 50 clients, against Valkey", with_valkey("SET, 50 clients")),
         ("SET from one client", with_valkey("SET, one client")),
     ]
 
 
 def number(shown: str) -> float:
-    """Parse a rate such as 9,980, or a ratio such as 20x."""
-    return float(shown.replace(",", "").removesuffix("x"))
+    """Parse a rate such as 9,980."""
+    return float(shown.replace(",", ""))
 
 
 def bar(top: int, name: str, shown: str, largest: float, colour: str) -> str:
@@ -87,11 +88,11 @@ def bar(top: int, name: str, shown: str, largest: float, colour: str) -> str:
     )
 
 
-def draw(page: str) -> str:
+def draw() -> str:
     """Return the chart as SVG."""
     body = ""
     top = HEAD_HEIGHT
-    for title, sides in comparisons(page):
+    for title, sides in comparisons():
         largest = max(number(shown) for _, shown in sides)
         body += f'  <text class="bold" x="16" y="{top}">{title}</text>\n'
         top += TITLE_HEIGHT
@@ -103,4 +104,4 @@ def draw(page: str) -> str:
 
 
 if __name__ == "__main__":
-    (DOCS / "pictures/speed.svg").write_text(draw((DOCS / "performance.md").read_text()))
+    (DOCS / "pictures/speed.svg").write_text(draw())

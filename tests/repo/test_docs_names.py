@@ -41,7 +41,7 @@ def test_the_manual_and_the_examples_import_only_public_names() -> None:
     assert imported - public == set()
 
 
-def test_the_chart_shows_figures_from_the_performance_page() -> None:
+def test_the_chart_shows_figures_from_the_manual() -> None:
     """If this fails, run `python tools/speed_chart.py`."""
     draw = runpy.run_path(str(ROOT / "tools/speed_chart.py"))["draw"]
-    assert (DOCS / "pictures/speed.svg").read_text() == draw((DOCS / "performance.md").read_text())
+    assert (DOCS / "pictures/speed.svg").read_text() == draw()
