@@ -68,7 +68,7 @@ LOAD
 LOG [<count> | RESET]
     Show the ACL log entries.
 SAVE
-    Do nothing, since users are replicated and stored with the data.
+    Save the current config to the ACL file.
 SETUSER <username> <attribute> [<attribute> ...]
     Create or modify a user with the specified attributes.
 USERS
