@@ -368,7 +368,8 @@ MEASURES: Final = (
         "Restarts of the consensus process.", _read("consensus_restarts"),
     ),
     Measure(
-        "pyraft_handlers_failed_total", COUNTER, "Exceptions raised by the program's handlers.",
+        "pyraft_handlers_failed_total", COUNTER,
+        "Exceptions from handlers and machines, other than those of the program's own classes.",
         _read("handlers_failed"),
     ),
     Measure("pyraft_group_slots", GAUGE, "Slots of each group.", _groups("slots"), ("group",)),
