@@ -68,8 +68,8 @@ class MigrationHost(Protocol):
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         """The machines of each node that counts; none for a node that has not spoken yet."""
 
-    def propose(self, words: list[object]) -> None:
-        """Put a system entry into the log."""
+    def propose(self, words: list[object], on_dropped: Callable[[], None] | None = None) -> None:
+        """Put a system entry into the log, or call `on_dropped` if it cannot be sent in time."""
 
     def save(self, saved: Future, path: str) -> bool:
         """Write a snapshot to `path`. Returns whether it holds the data of this very moment."""

@@ -411,7 +411,7 @@ class Replica:
 
     # Requests from a subsystem to a later one
 
-    def write_ahead(self, words: list[Any]) -> None:
+    def write_ahead(self, words: list[Any], on_dropped: Callable[[], None] | None = None) -> None:
         """Propose a system command, ahead of the clients' unsent writes.
 
         It normally goes through the proposer, which drops it if it cannot be sent in time, and
@@ -432,7 +432,7 @@ class Replica:
         if self._host.store.level < LEVEL_MIN or is_urgent:
             self.link.propose_control(words)
         else:
-            self.paths.proposer.write_ahead(words, SYSTEM_TARGET)
+            self.paths.proposer.write_ahead(words, SYSTEM_TARGET, on_dropped)
 
     def send_note(self, nid: str, note: bytes) -> None:
         self.link.send_note(nid, note)

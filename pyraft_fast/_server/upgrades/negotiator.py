@@ -6,7 +6,7 @@ Writes wait until the cluster has risen to `LEVEL_MIN`, and `why_too_old` says w
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import (
@@ -263,8 +263,8 @@ class Negotiator:
         counted, silent = self._announcer.active_programs()
         return {nid: counted.get(nid, UNREPORTED).machines for nid in (*counted, *silent)}
 
-    def propose(self, words: list[Any]) -> None:
-        self._owner.write_ahead(words)
+    def propose(self, words: list[Any], on_dropped: Callable[[], None] | None = None) -> None:
+        self._owner.write_ahead(words, on_dropped)
 
     def save(self, saved: Future, path: str) -> bool:
         return self._owner.save_copy(saved, path)

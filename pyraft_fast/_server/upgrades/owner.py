@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Protocol
 
 from pyraft_fast._server.upgrades.agreement import Program
@@ -11,7 +12,7 @@ from pyraft_fast.future import Future
 class VersionOwner(Protocol):
     """The replica."""
 
-    def write_ahead(self, words: list[Any]) -> None:
+    def write_ahead(self, words: list[Any], on_dropped: Callable[[], None] | None = None) -> None:
         """Propose a system command, ahead of the clients' unsent writes."""
 
     def send_note(self, nid: str, note: bytes) -> None:

@@ -76,6 +76,7 @@ from pyraft_fast._server.writes.batches import (
     sent_batch,
 )
 from pyraft_fast._server.writes.flow import FlowControl
+from pyraft_fast._server.writes.system_requester import SystemRequester
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
@@ -297,10 +298,12 @@ class Proposer:
             raise
         self._grown_to(batch, nbytes)
 
-    def write_ahead(self, words: Words, target: int) -> None:
+    def write_ahead(
+        self, words: Words, target: int, on_dropped: Callable[[], None] | None = None
+    ) -> None:
         """Queue a system command, such as a new agreement, before all unsent writes. No reply."""
         batch = OpenBatch(self._time())
-        requester = Requester()
+        requester = Requester() if on_dropped is None else SystemRequester(on_dropped)
         batch.nbytes = batch.commands.add(words, target)
         self._note_calls(batch, target, words)
         batch.ops.append(requester)
@@ -772,7 +775,7 @@ class Proposer:
 
         No client waits for those, so they need not fail to keep answers in order. A new leader may
         put a migration's step ahead of a write that has waited through the election. If the step
-        failed with that write, its job would not be told, and would wait seconds for it.
+        failed with that write, its job would have to begin again.
         """
         kept = []
         for _ in range(count):

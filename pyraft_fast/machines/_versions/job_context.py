@@ -7,6 +7,7 @@ Test clusters and tools replace some of the methods (`local`), and so run the ve
 
 from __future__ import annotations
 
+import asyncio
 import os
 import time
 from collections.abc import Callable, Generator, Iterable
@@ -83,11 +84,14 @@ class JobContext:
         if lineage.entry.serial != self._expected_serial or is_program_outdated():
             raise TryAgain
 
-        # A proposal reports no outcome, so we watch the catalog.
+        # A proposal reports only that it was dropped. For the rest, we watch the catalog.
         proposed = [action, *arguments]
-        self.cluster.propose(step_words(lineage, command, *proposed))
+        dropped = asyncio.Event()
+        self.cluster.propose(step_words(lineage, command, *proposed), dropped.set)
         lost_at = loop.time() + LOST_SECONDS
         while lineage.entry.serial == self._expected_serial and loop.time() < lost_at:
+            if dropped.is_set():
+                raise TryAgain
             yield POLL_SECONDS
 
         # Exactly one step must have been applied, and it must be ours. We compare them as text,

@@ -100,7 +100,7 @@ class LocalHost:
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         return {}
 
-    def propose(self, words: list[object]) -> None:
+    def propose(self, words: list[object], on_dropped: Callable[[], None] | None = None) -> None:
         self.proposed.append(words)
 
     def save(self, saved: Future, path: str) -> bool:

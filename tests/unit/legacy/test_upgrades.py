@@ -81,7 +81,9 @@ def test_redis_clients_keep_their_answers_until_the_upgrade(level: int, kept: An
     run = Bench(machine({"t": dict[str, int]}, {"pair": read(pair)}), level=level)
     run(lambda m: m.t.update(a=1))
     entries: list[list[Any]] = []
-    owner: Any = SimpleNamespace(write_ahead=entries.append, send_note=None)
+    owner: Any = SimpleNamespace(
+        write_ahead=lambda words, *_: entries.append(words), send_note=None
+    )
     versions = versions_of(run.node, owner, ReplayingVersions)
     versions.announcer.set_current(True)
     versions.chooser.find_foreign()

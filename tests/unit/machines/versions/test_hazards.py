@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, NewType
 import pytest
 
 from pyraft_fast import Index, Table, converts
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._changes import state_of
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -104,7 +104,7 @@ def test_a_step_that_would_fail_stays_out_of_the_log() -> None:
     run(lambda m: m.seats.update(odd=OldSeat(-1)))
     switch(run)
 
-    def propose(words: list[Any]) -> None:
+    def propose(words: list[Any], on_dropped: Any) -> None:
         run.versions.apply(run.node, words)
         assert run.lineage.entry.converting["places"] == words[-1]
 
@@ -112,6 +112,21 @@ def test_a_step_that_would_fail_stays_out_of_the_log() -> None:
     context = JobContext(run.lineage, cluster, run.versions.executor)
     with pytest.raises(CommandError, match="a negative price"):
         list(islice(MigrationDriver(context, list, list)._due(), 100))
+
+
+def test_a_job_does_not_wait_for_a_step_that_was_dropped() -> None:
+    run = Bench(Second, before=filled())
+    drops: list[Any] = []
+    cluster: Any = SimpleNamespace(
+        propose=lambda _, on_dropped: drops.append(on_dropped), loop=time
+    )
+    context = JobContext(run.lineage, cluster, run.versions.executor)
+    context.begin_job()
+    job = context.submit("discard")
+    next(job)
+    drops[0]()
+    with pytest.raises(TryAgain):
+        next(job)
 
 
 def test_a_note_does_not_move_the_cursor_back() -> None:

@@ -292,6 +292,17 @@ def test_a_system_command_does_not_fail_with_the_write_that_it_has_overtaken(is_
     assert proposer.flow.unsent_bytes == 0
 
 
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_an_overdue_system_command_is_reported_as_dropped_only_if_it_was_never_sent(is_sent):
+    bench, drops = PipedProposer(), []
+    bench.proposer.set_serving(is_sent)
+    bench.proposer.write_ahead(["step"], SYSTEM_TARGET, lambda: drops.append("step"))
+    bench.loop.turn()
+    bench.proposer.sweep(bench.loop.now + 60)
+    assert not bench.proposer.is_awaited
+    assert drops == ([] if is_sent else ["step"])
+
+
 def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
     bench = PipedProposer()
     bench.pipe.grows = True
