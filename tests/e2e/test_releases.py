@@ -153,9 +153,9 @@ def test_an_operator_sees_what_would_happen_and_can_go_back(tmp_path: Path) -> N
         code, text = command("versions", node.addr, "--program", *program(tmp_path, Third))
         assert code == 0, text
         assert "seats: version 1, 2,500 items\n  node 1 can run 1\n" in text
-        converts = "converts seats to places, and leaves it empty"
-        assert f"1 to 2\n    {converts}\n    removes the command seats.fill" in text
-        assert "2 to 3\n    runs `migrate`, and is read-only meanwhile" in text
+        first_step, second_step = " ".join(text.split()).split("seats: version 2 -> 3")
+        assert "seats moved to places" in first_step and "fill() removed" in first_step
+        assert "WARNING: seats is read-only while `migrate` runs" in second_step
         code, text = command("versions", node.addr, "--program", *program(tmp_path, Renamed))
         assert code == 1
         assert re.search(r"REFUSED: .*seats\[\].owner is stored, but no longer declared", text)

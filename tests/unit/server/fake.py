@@ -484,7 +484,7 @@ def service(node: FakeNode) -> NodeService:
 
 
 def time_out_after(patch: pytest.MonkeyPatch, seconds: float) -> None:
-    """Shorten the time that reads and writes wait for their answers."""
+    """Set the time that reads and writes wait for their answers."""
     for module in (propose, reads):
         patch.setattr(module, "ANSWER_SECONDS", seconds)
 

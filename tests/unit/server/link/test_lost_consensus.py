@@ -269,6 +269,7 @@ def test_in_process_writes_wait_like_those_of_clients(
     monkeypatch.setattr(bounds, "batch_commands_max", 10)
     log = FakeLog()
     log.commit = False
+    time_out_after(monkeypatch, 60)  # a timeout counts as an outage, which empties the backlog
     with running(tmp_path, log) as node:
         futures = asked_at_once(node, 1000, "incr", "n")
         node.in_loop(lambda: None)
