@@ -51,7 +51,7 @@ find_python() {
 
 install() { # show the build's progress, and the rest of pip's output only if it fails
     log=$venv/install.log
-    { "$venv/bin/python" -m pip install -v --disable-pip-version-check -e "$1" 2>&1 && echo done; } |
+    { "$venv/bin/python" -m pip install -v --disable-pip-version-check "$@" 2>&1 && echo done; } |
         tee "$log" | grep --line-buffered '^ *build: ' || true
     if [ "$(tail -n 1 "$log")" != done ]; then
         tail -n 40 "$log" >&2
@@ -151,7 +151,12 @@ if [ "$purpose" = test ]; then
     else
         extras=test versions=8
     fi
-    install ".[$extras]"
+    # After `make run` the package is up to date, and building it again would take half a minute.
+    if [ -x "$venv/bin/pyraft-fast" ] && MAKEFLAGS= make --question "$venv/.ready-run" VENV="$venv"; then
+        install "pyraft-fast[$extras]"
+    else
+        install -e ".[$extras]"
+    fi
     # Every redis-py that people have, each beside the others. 3.4.1 wants distutils, which
     # setuptools still has.
     for version in $versions; do
@@ -163,7 +168,7 @@ if [ "$purpose" = test ]; then
             --target "$library" "redis$exact" $([ "$version" != 3.4.1 ] || echo setuptools)
     done
 else
-    install .
+    install -e .
 fi
 # What needed no new compilation is as good as new.
 find pyraft_fast -name '*.so' -exec touch {} +
