@@ -24,7 +24,7 @@ from tests.sim.run import KINDS, Simulation
 from tests.sim.shape import Shape
 from tests.sim.system import SimWalWriter
 from tests.sim.watchers import Watchers
-from tests.support.samples import IS_LONG
+from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
 
 pytestmark = pytest.mark.from_source
@@ -95,7 +95,7 @@ def faults_missed(fault: str, wanted: set[str], seeds: int) -> set[str]:
     return wanted
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", sample(8, FAULTS))
 def test_each_kind_of_fault_strikes(fault: str) -> None:
     assert not faults_missed(fault, {fault}, seeds=10)
 

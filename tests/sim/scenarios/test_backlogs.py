@@ -69,7 +69,7 @@ def longest_wait(cluster, last):
 
 
 @pytest.mark.parametrize("role", sample(1, ["follower", "leader"]))
-@pytest.mark.parametrize("command", ["book", "seats.book"])
+@pytest.mark.parametrize("command", sample(1, ["seats.book", "book"]))
 def test_a_long_pipeline_gets_its_results_and_leaves_room(cluster, role, command):
     term, client = cluster.leader().info["term"], cluster.client(getattr(cluster, role)())
     replies = [client.send(command) for _ in range(COUNT)]

@@ -6,6 +6,7 @@ from pyraft_fast import raft
 from pyraft_fast._store import rules
 from pyraft_fast._store.codes import ALIAS, freeze
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 from tests.support.thresholds import using
 
 LOW = {"record_length_max": 8, "plain_list_max": 20, "long_list_min": 20, "list_block_elements": 4}
@@ -72,7 +73,9 @@ def values_of(node, database):
     return {key: freeze(data.get_unpacked(key)) for key in data}
 
 
-@pytest.mark.parametrize(("case", "database"), [*((case, 0) for case in CASES), ("dict", 3)])
+@pytest.mark.parametrize(
+    ("case", "database"), sample(3, [("dict", 3), *((case, 0) for case in CASES)])
+)
 def test_a_restarted_node_has_the_same_data(cluster, case, database):
     share, change = CASES[case]
     leader, follower = cluster.leader(), cluster.follower()

@@ -7,6 +7,7 @@ import pytest
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS
 from pyraft_fast._store.agreement import LEVEL
+from tests.support.samples import sample
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import at_level
 
@@ -95,7 +96,7 @@ def test_every_command_with_a_price_is_tried():
     assert priced - {call.split()[0] for call in CALLS} == WHOLE_PASSES
 
 
-@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize("call", sample(20, CALLS))
 def test_one_pass_is_never_stopped(call):
     assert run(node_for(call, COUNT), "for _, id in ipairs(ids) do", call) == "done"
 

@@ -11,6 +11,7 @@ import pytest
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._store.codes import TAGGED, freeze, thaw
 from pyraft_fast.errors import CommandError, RaftException, StorageError
+from tests.support.samples import sample
 from tests.unit.handlers.running import NOT_COMPARED, running
 
 pytestmark = NOT_COMPARED
@@ -60,7 +61,7 @@ def outline(value):
     return found
 
 
-@pytest.mark.parametrize("document", DOCUMENTS.values(), ids=DOCUMENTS)
+@pytest.mark.parametrize("document", sample(3, DOCUMENTS.values()), ids=DOCUMENTS)
 def test_snapshots_go_on_and_restore_what_was_kept(document):
     with running(json=json, outline=outline) as cluster:
         cluster.write(FILL)

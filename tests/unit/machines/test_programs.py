@@ -48,7 +48,9 @@ def test_unknown_fields_follow_objects_and_copies_but_not_positions(lines: list[
     "line",
     ["m.a['x'], m.a['y'] = m.a['y'], m.a['x']", "m.a['x'] = m.a['y']", "m.a['x'] = m.a.pop('y')"],
 )
-@pytest.mark.parametrize("record", [MEMBER, MEMBER.replace("dataclass", "dataclass(frozen=True)")])
+@pytest.mark.parametrize(
+    "record", sample(1, [MEMBER, MEMBER.replace("dataclass", "dataclass(frozen=True)")])
+)
 def test_a_moved_record_does_not_get_the_unknown_fields_of_the_one_that_it_replaces(record, line):
     steps = [("release", 2), ("put", "'x', R('ann', 7)"), ("release", 1), ("put", "'y', R('bob')")]
     play(program(value="R", classes=record), [*steps, ("write", [line]), ("release", 2)])

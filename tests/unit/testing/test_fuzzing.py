@@ -59,6 +59,7 @@ def test_callers_that_wait_are_part_of_the_sequence() -> None:
     assert str(failed.value).count("\n") == 4
 
 
+@pytest.mark.long
 def test_an_invariant_is_checked_after_each_step() -> None:
     def is_sound(cluster: Cluster) -> bool:
         return cluster[Leaking].count() >= 0
@@ -73,6 +74,7 @@ def test_a_machine_that_is_not_deterministic_passes() -> None:
     fuzz(Anything, examples=5)
 
 
+@pytest.mark.long
 def test_arguments_may_be_chosen() -> None:
     seen: set[int] = set()
 

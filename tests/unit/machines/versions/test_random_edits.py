@@ -197,7 +197,7 @@ def check_values(bench, old, new, numbers, verdicts):
                 assert verdict["items"] == len(numbers)
 
 
-@pytest.mark.parametrize("seed", sample(40, range(500)))
+@pytest.mark.parametrize("seed", sample(12, range(500)))
 def test_a_release_that_passes_keeps_the_meaning_of_each_value_or_lists_it(seed):
     rng = Random(seed)
     author = Author(rng)

@@ -14,6 +14,7 @@ from pyraft_fast._commands.sources import dependencies, modules
 from pyraft_fast._commands.sources.spelling import spell
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast.worker.redis_worker import RedisWorker
+from tests.support.samples import sample
 
 IMPORTS = "import contextlib, functools, importlib, json, os\nfrom pyraft_fast import raft\n"
 UNRELATED = "\ndef unrelated(): return 777\n"
@@ -145,7 +146,7 @@ def handler_version_of(tmp_path, monkeypatch):
     return handler_version_of
 
 
-@pytest.mark.parametrize("style", PROGRAMS)
+@pytest.mark.parametrize("style", sample(20, PROGRAMS))
 def test_an_edit_counts_if_it_may_matter(handler_version_of, caplog, style):
     program = PROGRAMS[style]
     before = handler_version_of(program)
