@@ -49,6 +49,8 @@ ANSWERS: dict[str, tuple[Callable[[], Any], Any]] = {
 @pytest.mark.parametrize("name", ANSWERS)
 def test_an_answer_without_form_names_its_handler(tmp_path: Path, name: str, flags: str) -> None:
     make, want = ANSWERS[name]
+    if name == "lone" and flags != "we":
+        want = "\ufffd"  # the reply's encoder replaces half an emoji
     if flags == "we" and name != "wrong":
         remark = "; the write has happened"
         want = want + remark if isinstance(want, str) else [want[0], want[1] + remark]
