@@ -338,6 +338,7 @@ class Machine:
         self.ring_bytes = simulation.shape.ring_bytes
         self.disk_delay = simulation.shape.disk_delay
         self.disk_busy_until = 0.0
+        self.disk_hung_at = 0.0  # when its last hanging write began
         self.fatal = ""  # why the node stopped itself
         self.wants_out = False  # it was asked to leave
         self.is_rotten = False

@@ -78,8 +78,10 @@ class Progress:
             self._write(self.random.choice(machines or [self.spared]))
             if _waits_unseen(self._machines()):
                 excused_at = self.world.now
-            # A node that has just hung counts as ready while its last report is fresh.
-            since = max([self.answered_at, excused_at, *self.simulation.nemesis.hung_at.values()])
+            # A hang takes a few seconds to notice, even if writes had already failed before it.
+            hangs = [one.disk_hung_at for one in self._machines()]
+            hangs += self.simulation.nemesis.hung_at.values()
+            since = max(self.answered_at, excused_at, *hangs)
             is_stuck = self.world.now - since > STUCK_SECONDS
             infos = {one: self.send(one, "info") for one in self._machines() if is_stuck}
             await asyncio.sleep(PROBE_SECONDS)

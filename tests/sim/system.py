@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from random import Random
-from typing import Any, NoReturn
+from typing import Any, Final, NoReturn
 
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._native._wal_writer import WalWriter
@@ -21,6 +21,8 @@ from pyraft_fast.errors import RaftException
 from tests.sim.disk import STRAY_LINE
 from tests.sim.loop import PowerLoss, Process
 from tests.unit.raft.invariants import require
+
+HANG_SECONDS: Final = 0.5  # a disk that is merely slow finishes its writes sooner
 
 
 class ProcessExit(BaseException):
@@ -121,6 +123,8 @@ class SimWork:
         low, high = machine.disk_delay
         seconds = low + world.random.random() * (high - low)
         machine.disk_busy_until = max(machine.disk_busy_until, world.now + seconds)
+        if seconds > HANG_SECONDS:
+            machine.disk_hung_at = world.now
         self._process.after(seconds, work)
 
     def _tell(self, function: Callable[..., None], *arguments: Any) -> None:
