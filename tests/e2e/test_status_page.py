@@ -186,8 +186,8 @@ def test_the_figures_of_a_follower_agree(
         assert commands == pytest.approx(2 * writes, rel=0.1)
         browser.shows("#commands tr:first-child td:nth-child(4)", "ms")
         browser.shows("#times tr:first-child", "ms")
-    rates = shops.fetch(idle)["rates"]
-    assert max(rates["applied"]) > 0 and max(rates["writes"]) == 0
+        eventually(lambda: any(shops.fetch(idle)["rates"]["applied"]))
+    assert max(shops.fetch(idle)["rates"]["writes"]) == 0
 
     add, cancel = "#commands tr:nth-child(1)", "#commands tr:nth-child(2)"
     with busy.client() as client:
