@@ -58,6 +58,10 @@ class Browser:
             is_violation = message["params"].get("entry", {}).get("source") == "security"
             if is_violation or message["method"] == "Runtime.exceptionThrown":
                 self.errors.append(message["params"])
+        # A call that meets a navigation loses its page, and `eventually` then asks the new one.
+        if "navigated" in message.get("error", {}).get("message", ""):
+            raise ConnectionResetError(message["error"]["message"])
+        assert "result" in message, f"{method}: {message}"
         return message["result"]
 
     def _receive(self) -> Any:
