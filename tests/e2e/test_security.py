@@ -146,10 +146,13 @@ def test_a_secret_that_looks_like_a_comment_is_replaced_as_the_warning_says(tmp_
     secret, made = tmp_path / "secret", Cluster(tmp_path, 3)
     secret.write_text(f"#{SECRET}\n")
     flags = ("--cluster-secret-file", str(secret), *PATIENT)
-    new, old, _ = made.nodes
-    old.env = released(PREVIOUS[9])
+    new, _, third = made.nodes
+    for node in made.nodes:
+        node.env = released(PREVIOUS[9])
     try:
         made.start(*flags)
+        new.env = third.env = {}
+        restart_one_by_one(made, *flags)
         assert "replace it on all nodes at once" in new.text()
         with writing(made):
             replace_secret(new, secret, NEXT)
