@@ -68,9 +68,11 @@ def test_all_its_threads_run_as_a_batch_under_load_only(one: FakeServing) -> Non
 
 def test_a_read_gets_an_index_that_covers_the_writes_before_it(one: FakeServing) -> None:
     put(one, "x", [one])
+    written = one.applied  # A resent copy of the batch may still follow.
     one.read(7)
     until(lambda: 7 in one.reads, one)
-    assert one.reads[7] == one.applied
+    assert one.reads[7] >= written
+    until(lambda: one.applied >= one.reads[7], one)
 
 
 def test_a_killed_and_restarted_node_keeps_all_entries(one: FakeServing) -> None:
