@@ -96,7 +96,7 @@ cdef list list_of(object items):
 
 
 cdef object contents_of(object value):
-    """What a container holds, as a dict, list or tuple."""
+    """What a container holds, as a dict, list or tuple. A long list is returned as it is."""
     cdef PyTypeObject* kind = Py_TYPE(value)
     if kind == &PyDict_Type or kind == &PyList_Type or kind == &PyTuple_Type:
         return value
@@ -130,7 +130,7 @@ cdef bint is_number(str word) except -1:
 
 
 cdef bint has_container(object held) except -1:
-    """Whether a dict, list or tuple has a value for which `is_scalar` is false."""
+    """Whether a dict or a sequence has a value for which `is_scalar` is false."""
     cdef PyObject* key
     cdef PyObject* item
     cdef Py_ssize_t at = 0
@@ -139,8 +139,8 @@ cdef bint has_container(object held) except -1:
             if not is_scalar(item):
                 return True
         return False
-    for at in range(PySequence_Fast_GET_SIZE(held)):
-        if not is_scalar(<PyObject*> PySequence_Fast_GET_ITEM(held, at)):
+    for element in held:
+        if not is_scalar(<PyObject*> element):
             return True
     return False
 
