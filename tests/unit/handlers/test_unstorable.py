@@ -2,7 +2,9 @@
 
 import pytest
 
-from tests.unit.handlers.running import NOT_COMPARED
+from pyraft_fast._store.types import LongList
+from tests.support.thresholds import using
+from tests.unit.handlers.running import NOT_COMPARED, running
 
 pytestmark = NOT_COMPARED
 
@@ -62,6 +64,21 @@ def test_a_mistake_is_undone_if_the_node_has_the_old_contents(cluster, mistake):
     cluster.restart()
     assert cluster.get("repr(data)") == before
     assert cluster.send("httl", "expiring", "fields", 1, "a")[0] > 0
+
+
+@pytest.mark.parametrize(("push", "pop"), [("lpush", "rpop"), ("rpush", "lpop")])
+def test_a_mistake_is_undone_in_a_long_list_that_was_drained(push, pop):
+    """The remaining elements are in the list's front in one case, and in its tail in the other."""
+    sizes = {"long_list_min": 100, "list_block_elements": 4, "plain_list_max": 1}
+    with using(sizes), running() as cluster:
+        cluster.send(push, "jobs", *["done"] * 100)
+        cluster.write(f"node.call('{push}', 'jobs', {{'log': []}}, {{'log': []}})")
+        cluster.send(pop, "jobs", 100)
+        assert cluster.node.store.data.kind("jobs") is LongList
+
+        with pytest.raises(TypeError, match="; store None"):
+            cluster.write("data['jobs'][1]['log'].append({1})")
+        assert cluster.get("list(data['jobs'])") == [{"log": []}] * 2
 
 
 @pytest.mark.parametrize(
