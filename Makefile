@@ -102,7 +102,8 @@ check-macos: $(VENV)/.ready-test
 	tools/macos.sh $(BIN)/python build/macos
 
 ## The tests of ext/, the fuzzers and loaded clusters under gcc's ASan and UBSan. Any report fails it.
-SANITIZED_TESTS ?= tests/unit/native tests/e2e/test_redis_benchmark.py tests/e2e/test_crash_rounds.py
+SANITIZED_TESTS ?= tests/unit/native tests/unit/handlers \
+    tests/e2e/test_redis_benchmark.py tests/e2e/test_crash_rounds.py
 sanitize: COUNT = 20000
 sanitize:
 	$(call copy-tree,build/sanitize)

@@ -44,6 +44,9 @@ TYPED_DIRECTIVES = {
 # that takes bound methods apart. Together that is a sixth of the compile time.
 LESS_INLINE_CODE = ["-DCYTHON_INLINE=", "-DCYTHON_UNPACK_METHODS=0"]
 SANITIZERS = ["-fsanitize=address,undefined", "-fno-omit-frame-pointer", "-Og", "-g1"]
+# Python's macros then check the types of their arguments. ASan misses a wrong type as long as the
+# read stays inside the object.
+ASSERTIONS = ["-UNDEBUG"]
 OWN_UBSAN = ["-static-libubsan", "-Wl,--exclude-libs,ALL"]  # a shared one ignores its `log_path`
 
 
@@ -82,7 +85,7 @@ def _extension(name: str, sources: list[str]) -> Extension:
 def _native(path: Path) -> Extension:
     extension = _extension(f"pyraft_fast._native.{path.stem}", [str(path)])
     if options.SANITIZE:
-        extension.extra_compile_args += SANITIZERS
+        extension.extra_compile_args += [*SANITIZERS, *ASSERTIONS]
         extension.extra_link_args += [*SANITIZERS, *OWN_UBSAN]
     return extension
 
