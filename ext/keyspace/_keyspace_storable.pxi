@@ -96,7 +96,7 @@ cdef list list_of(object items):
 
 
 cdef object contents_of(object value):
-    """What a container holds, as a dict, list or tuple. A long list is returned as it is."""
+    """Return the contents of a container as a dict, list or tuple, and a long list as it is."""
     cdef PyTypeObject* kind = Py_TYPE(value)
     if kind == &PyDict_Type or kind == &PyList_Type or kind == &PyTuple_Type:
         return value
