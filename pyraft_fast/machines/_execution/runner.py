@@ -279,7 +279,7 @@ class CommandRun:
         without an annotation may be meant as a local counter, so it only gets a warning.
         """
         for _, namespace, name, value in bindings:
-            if (namespace[name] if name in namespace else MISSING) is not value:  # noqa: SIM401  # faster
+            if (namespace[name] if name in namespace else MISSING) is not value:  # faster
                 refuse_rebound(self.bindings, self.name)
                 break
 
