@@ -1,5 +1,6 @@
 # Stage 1 builds the wheel, stage 2 holds nothing but Python, that wheel and what it needs.
-FROM python:3.12-slim AS build
+ARG PYTHON=3.15
+FROM python:${PYTHON}-slim AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends gcc libc6-dev \
     && rm -rf /var/lib/apt/lists/*
@@ -9,7 +10,7 @@ COPY ext ext
 COPY pyraft_fast pyraft_fast
 RUN pip wheel --no-cache-dir --wheel-dir /wheels .
 
-FROM python:3.12-slim
+FROM python:${PYTHON}-slim
 COPY --from=build /wheels /wheels
 RUN pip install --no-cache-dir --no-index --find-links /wheels pyraft-fast \
     && rm -rf /wheels \

@@ -29,7 +29,8 @@ def podman(*words: str) -> str:
 @pytest.fixture
 def name() -> Iterator[str]:
     """The name of a new image. A container and a volume of that name are removed with it."""
-    base = dict(steps())["FROM"]
+    python = dict(steps())["ARG"].removeprefix("PYTHON=")
+    base = dict(steps())["FROM"].replace("${PYTHON}", python)
     if subprocess.run(["podman", "image", "exists", base]).returncode:
         pytest.skip(f"the base image is missing; run `podman pull {base}`")
     name = f"pyraft-fast-test-{secrets.token_hex(4)}"
