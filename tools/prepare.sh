@@ -38,7 +38,7 @@ new_enough() {
 }
 
 find_python() {
-    for candidate in $wanted python3 python3.14 python3.13 python3.12 python3.11 python3.10 python3.15; do
+    for candidate in $wanted python3 python3.15 python3.14 python3.13 python3.12 python3.11 python3.10; do
         if new_enough "$candidate"; then
             echo "$candidate"
             return

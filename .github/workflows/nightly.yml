@@ -26,6 +26,9 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - run: >-
           sudo apt-get update && sudo apt-get install -y clang haproxy rclone default-jdk-headless libcurator-recipes-java
           libzookeeper-java musl-tools redis-server redis-tools
@@ -45,7 +48,10 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - run: sudo apt-get update && sudo apt-get install -y redis-server redis-tools
       - if: matrix.target == 'test-libraries' # it installs Valkey from conda-forge
         uses: mamba-org/setup-micromamba@v3

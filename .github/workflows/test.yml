@@ -19,7 +19,7 @@ jobs:
         python: ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"]
         include:
           - runner: ubuntu-24.04-arm
-            python: "3.14"
+            python: "3.15"
     steps:
       - uses: actions/checkout@v5
         with:
@@ -43,6 +43,6 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - run: make pytest PYTHON=python ARGS="tests/unit/raft tests/unit/machines"
       - run: python -m pip install . && python tools/smoke_test.py
