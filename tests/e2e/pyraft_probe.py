@@ -7,6 +7,7 @@ import importlib
 import json
 import logging
 import os
+import random
 import socket
 import sys
 import threading
@@ -19,6 +20,10 @@ raft = importlib.import_module(f"{package}.raft")
 workers = importlib.import_module(f"{package}.worker.worker")
 ADDRESS, FAR = f"127.0.0.1:{port}", 4_000_000_000.0
 seen = {}
+
+if package == "pyraft":
+    # Its elections pass a float to `randint`, which Python refuses from 3.12 on.
+    random.randint = lambda low, high: random.randrange(low, int(high) + 1)
 
 
 def outcome(function, *arguments):

@@ -119,12 +119,17 @@ class Terminal:
     """redis-cli under a pseudo-terminal, so that it behaves as it does for a person."""
 
     def __init__(self, port: int) -> None:
-        self.pid, self.fd = pty.fork()
-        if self.pid == 0:
-            os.environ["TERM"] = "xterm"
-            # If redis-cli finds no size, it asks the terminal and waits for an answer.
-            fcntl.ioctl(pty.STDOUT_FILENO, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 120, 0, 0))
-            os.execvp("redis-cli", ["redis-cli", "-p", str(port)])
+        self.fd, device = pty.openpty()
+        # If redis-cli finds no size, it asks the terminal and waits for an answer.
+        fcntl.ioctl(device, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 120, 0, 0))
+        self.process = subprocess.Popen(
+            ["redis-cli", "-p", str(port)],
+            stdin=device,
+            stdout=device,
+            stderr=device,
+            env={**os.environ, "TERM": "xterm"},
+        )
+        os.close(device)
         self.seen = ""
 
     def expect(self, *texts: str, seconds: float = 10) -> None:
@@ -142,9 +147,9 @@ class Terminal:
         os.write(self.fd, text.encode())
 
     def close(self) -> int:
-        status = os.waitpid(self.pid, 0)[1]
+        status = self.process.wait()
         os.close(self.fd)
-        return os.waitstatus_to_exitcode(status)
+        return status
 
 
 def test_redis_cli_works_interactively_and_shows_hints(node: Node) -> None:
