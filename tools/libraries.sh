@@ -17,9 +17,9 @@ $pip install dramatiq==2.2.1 limits==5.8.0 pottery==3.0.1 python-redis-lock==4.0
 # With redis-py 8.2, RQ's workers often take a minute to stop, on any server. The suites stop hundreds.
 $pip install --target redis-7 "redis==7.*"
 $pip install --target models anthropic==2.25.0 geojson-pydantic==2.2.0 mcp-types==2.4.1 ollama==0.6.5 \
-    openai==3.77.0 openapi-pydantic==0.6.0
+    openai==3.80.0 openapi-pydantic==0.6.0
 $pip download --no-deps --no-binary rq,django-redis --dest sdists $suites
-npm install --silent --prefix . bullmq@6 ioredis@6 rate-limiter-flexible@11 redis-semaphore@5 \
+npm install --silent --prefix . bullmq@6 ioredis@6 rate-limiter-flexible@11 redis-semaphore@6 \
     sliding-window-rate-limiter@6
 "$conda" create --yes --quiet --prefix "$PWD/valkey" --override-channels --channel conda-forge \
     valkey-server >/dev/null

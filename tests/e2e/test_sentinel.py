@@ -20,7 +20,7 @@ from tests.e2e.cluster import LOOPBACK, Cluster, eventually
 from tests.e2e.redis_py import CLIENTS, VERSIONS
 
 MODULES = Path(sys.prefix) / "clients" / "node"
-PACKAGES = ("ioredis@5", "redis@5")
+PACKAGES = ("ioredis@6", "redis@6")
 
 FIND = """
 import contextlib, sys
