@@ -13,6 +13,7 @@ import gc
 import multiprocessing
 import sys
 import time
+import traceback
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -60,6 +61,10 @@ def attempt(options: Options, seed: int) -> Report | str:
         return simulate(seed, options)
     except Violation as violation:
         return str(violation)
+    except KeyboardInterrupt:
+        raise
+    except BaseException:  # this would end the worker, and the pool would wait for it for ever
+        return f"seed {seed}: {traceback.format_exc()}"
 
 
 def outcomes(first: int, seeds: int, jobs: int, options: Options) -> Iterator[Report | str]:

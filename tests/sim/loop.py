@@ -279,7 +279,8 @@ class World:
                 except PowerLoss:
                     pass
                 except BaseException as error:
-                    process.on_error(error)
+                    with contextlib.suppress(PowerLoss):
+                        process.on_error(error)
                 if self.error is not None:
                     raise self.error
                 if done is not None and process is self.harness and done():

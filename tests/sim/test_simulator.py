@@ -18,6 +18,7 @@ from tests.sim.consumers import Consumers
 from tests.sim.disk import PHASES
 from tests.sim.histories import Histories
 from tests.sim.listeners import Listeners
+from tests.sim.loop import Clock, PowerLoss, Process, World
 from tests.sim.nemesis import FAULTS
 from tests.sim.queues import Queues
 from tests.sim.run import KINDS, Simulation
@@ -117,6 +118,22 @@ def test_whole_runs_are_clean_after_each_of_those_crashes() -> None:
 
 
 @pytest.mark.long
+def test_a_power_loss_while_a_process_handles_an_error_does_not_end_the_run() -> None:
+    """A node that stops for an error may still use its disk, as when it deletes a snapshot."""
+    world, seen = World(1), []
+    process = Process(world, "node", Clock())
+
+    def lose_power(error: BaseException) -> None:
+        seen.append(type(error))
+        raise PowerLoss
+
+    process.on_error = lose_power
+    process.soon(lambda: 1 / 0)
+    world.harness.after(1, seen.append, "later")
+    world.run(2)
+    assert seen == [ZeroDivisionError, "later"]
+
+
 def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
     """Storage functions default to the real disk, so a caller could forget to pass its own."""
     used: list[str] = []
