@@ -13,7 +13,6 @@ import gc
 import multiprocessing
 import sys
 import time
-import traceback
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -61,10 +60,9 @@ def attempt(options: Options, seed: int) -> Report | str:
         return simulate(seed, options)
     except Violation as violation:
         return str(violation)
-    except KeyboardInterrupt:
-        raise
-    except BaseException:  # this would end the worker, and the pool would wait for it for ever
-        return f"seed {seed}: {traceback.format_exc()}"
+    except BaseException as error:
+        # A pool passes on only an Exception. After any other, it waits for its worker for ever.
+        raise RuntimeError(f"seed {seed} has broken the simulator") from error
 
 
 def outcomes(first: int, seeds: int, jobs: int, options: Options) -> Iterator[Report | str]:

@@ -117,7 +117,6 @@ def test_whole_runs_are_clean_after_each_of_those_crashes() -> None:
     assert not missed
 
 
-@pytest.mark.long
 def test_a_power_loss_while_a_process_handles_an_error_does_not_end_the_run() -> None:
     """A node that stops for an error may still use its disk, as when it deletes a snapshot."""
     world, seen = World(1), []
@@ -134,6 +133,7 @@ def test_a_power_loss_while_a_process_handles_an_error_does_not_end_the_run() ->
     assert seen == [ZeroDivisionError, "later"]
 
 
+@pytest.mark.long
 def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
     """Storage functions default to the real disk, so a caller could forget to pass its own."""
     used: list[str] = []
