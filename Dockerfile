@@ -1,6 +1,5 @@
 # Stage 1 builds the wheel, stage 2 holds nothing but Python, that wheel and what it needs.
-ARG PYTHON=3.15
-FROM python:${PYTHON}-slim AS build
+FROM python:3.15-slim AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends gcc libc6-dev \
     && rm -rf /var/lib/apt/lists/*
@@ -10,7 +9,7 @@ COPY ext ext
 COPY pyraft_fast pyraft_fast
 RUN pip wheel --no-cache-dir --wheel-dir /wheels .
 
-FROM python:${PYTHON}-slim
+FROM python:3.15-slim
 COPY --from=build /wheels /wheels
 RUN pip install --no-cache-dir --no-index --find-links /wheels pyraft-fast \
     && rm -rf /wheels \

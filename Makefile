@@ -2,8 +2,6 @@
 # interpreter), VENV (the virtual environment), ARGS (extra flags).
 
 PYTHON ?=
-# For `make wheels` and `make test-long`: PYTHON if it is set, or else every supported one here.
-PYTHONS ?= $(or $(PYTHON),$(shell tools/pythons.sh))
 VENV ?= .venv
 PORT ?= 5010
 DIR ?= data
@@ -13,7 +11,7 @@ CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 # A compiled module inlines the constants that it imports, so any source can change the build.
 SOURCES := setup.py pyproject.toml $(wildcard ext/*.* ext/*/*.*) $(shell find pyraft_fast -name '*.py' -o -name '*.pxd')
 
-.PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix test-arm check-macos sanitize coverage check check-linux check-quietly pytest docs fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-libraries test-posix test-arm check-macos sanitize coverage check check-linux check-quietly pytest docs fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -25,9 +23,9 @@ wheel: $(VENV)/.ready-run
 	@$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
 	@echo "made $$(ls -t dist/pyraft_fast-*.whl | head -1); elsewhere: pip install THAT_FILE"
 
-## The sdist and tested manylinux wheels in ./dist, one for each of PYTHONS.
+## The sdist and a tested manylinux wheel in ./dist.
 wheels:
-	@tools/wheels.sh $(PYTHONS)
+	@python=$$(tools/python.sh $(PYTHON)) && tools/wheels.sh "$$python"
 
 ## All that a release publishes, checked: the site in build/site, and the files in ./dist. Uploads nothing.
 release: docs
@@ -53,7 +51,7 @@ CHECKS = $(if $(PYRAFT_FAST_TEST_LONG),check,check-linux)
 check-quietly:
 	@output=$$(nice $(MAKE) --no-print-directory $(CHECKS) 2>&1) || { printf '\n%s\n' "$$output"; exit 1; }
 
-## The lines and branches that `make test` runs in the tests' own processes. Quickest on Python 3.14.
+## The lines and branches that `make test` runs in the tests' own processes.
 coverage: $(VENV)/.ready-test
 	PYRAFT_FAST_TEST_SOURCES=1 $(PYTEST) $(PARALLEL) -m "not allocations" --cov --cov-report=term:skip-covered --cov-report=html $(ARGS)
 
@@ -62,17 +60,12 @@ PYTEST = env -u PYTHONDONTWRITEBYTECODE -u MAKEFLAGS $(BIN)/python -m pytest
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 BOTH_PASSES = tools/both_passes.sh $(PYTEST) $(PARALLEL) $(ARGS)
 
-## All tests with all their cases, on each of PYTHONS. Each gets its own environment inside VENV.
-## Then the three variants below.
-VARIANTS ?= test-posix sanitize test-lowest
+## All tests with all their cases, and then the two variants below.
+VARIANTS ?= test-posix sanitize
 test-long:
-	@failed=; for python in $(or $(PYTHONS),python3); do \
-	    version=$$($$python -c 'import sysconfig; print(sysconfig.get_config_var("LDVERSION"))') && \
-	    PYRAFT_FAST_TEST_LONG=1 $(MAKE) test PYTHON=$$python VENV=$(VENV)/$$version \
-	        || failed="$$failed $$python"; \
-	done; \
+	@failed=; PYRAFT_FAST_TEST_LONG=1 $(MAKE) test || failed=" test"; \
 	for variant in $(VARIANTS); do $(MAKE) $$variant || failed="$$failed $$variant"; done; \
-	[ -z "$$failed" ] || { echo "tests failed on:$$failed" >&2; exit 1; }
+	[ -z "$$failed" ] || { echo "these failed:$$failed" >&2; exit 1; }
 
 # Extensions are built in place, so another kind of build needs a copy of the tree.
 define copy-tree
@@ -110,13 +103,6 @@ sanitize:
 	PYRAFT_FAST_SANITIZE=1 PYRAFT_FAST_OBJECTS=$(CURDIR)/build/objects $(MAKE) -C build/sanitize .venv/.ready-test VENV=.venv
 	cd build/sanitize && tools/sanitized.sh $(subst $(BIN),.venv/bin,$(PYTEST)) $(SANITIZED_TESTS) $(ARGS)
 	cd build/sanitize && tools/sanitized.sh $(MAKE) fuzz VENV=.venv COUNT=$(COUNT)
-
-## The quick tests on the oldest of PYTHONS, with the lowest versions that pyproject.toml allows.
-LOWEST = $(VENV)/lowest
-test-lowest:
-	@$(MAKE) --no-print-directory $(LOWEST)/.ready-test VENV=$(LOWEST) PYTHON=$(firstword $(PYTHONS))
-	$(LOWEST)/bin/python -m pip install --quiet $$($(LOWEST)/bin/python tools/lowest.py)
-	$(subst $(BIN),$(LOWEST)/bin,$(BOTH_PASSES))
 
 ## The suites of RQ and django-redis, job workers, rate limiters and locks, on nodes and on Valkey.
 LIBRARIES = $(VENV)/libraries

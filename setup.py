@@ -10,6 +10,7 @@ same source. Cython compiles the consensus process and the serving classes, usin
 
 import re
 import sys
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -39,19 +40,19 @@ def description() -> str:
 
     They point into the repository instead. While its address is not set, they become plain text.
     """
-    settings = Path("pyproject.toml").read_text(encoding="utf-8")
-    address = re.search(r'(?m)^Repository = "(.+?)/?"', settings)
+    settings = tomllib.loads(Path("pyproject.toml").read_text())
+    address = settings["project"]["urls"].get("Repository", "").rstrip("/")
 
     def replace(found: re.Match[str]) -> str:
         mark, text, path = found.groups()
         if path is None:
             return found[0]
-        if address is None:
+        if not address:
             return "" if mark else text
-        return f"{mark}[{text}]({address[1]}/{'raw' if mark else 'blob'}/HEAD/{path})"
+        return f"{mark}[{text}]({address}/{'raw' if mark else 'blob'}/HEAD/{path})"
 
     code_or_link = r"(?s)```.*?```|`[^`]+`|(!?)\[([^]]+)\]\((?![a-z]+:|#)([^)\s]+)\)"
-    return re.sub(code_or_link, replace, Path("README.md").read_text(encoding="utf-8"))
+    return re.sub(code_or_link, replace, Path("README.md").read_text())
 
 
 setup(long_description=description(), long_description_content_type="text/markdown", **extensions())

@@ -6,7 +6,6 @@ set -eu
 
 purpose=$1
 venv=$2
-wanted=${3:-}
 missing=""
 packages=""
 is_needed=""
@@ -32,23 +31,6 @@ go_on_without() { # go_on_without MESSAGE
     echo "the tests that need these will be skipped" >&2
 }
 
-new_enough() {
-    has "$1" &&
-        "$1" -c 'import sys; sys.exit(sys.version_info < (3, 10))' >/dev/null 2>&1
-}
-
-find_python() {
-    for candidate in $wanted python3 python3.15 python3.14 python3.13 python3.12 python3.11 python3.10; do
-        if new_enough "$candidate"; then
-            echo "$candidate"
-            return
-        fi
-        if [ -n "$wanted" ]; then
-            return
-        fi
-    done
-}
-
 install() { # show the build's progress, and the rest of pip's output only if it fails
     log=$venv/install.log
     { "$venv/bin/python" -m pip install -v --disable-pip-version-check "$@" 2>&1 && echo done; } |
@@ -60,11 +42,7 @@ install() { # show the build's progress, and the rest of pip's output only if it
     fi
 }
 
-python=$(find_python)
-if [ -z "$python" ]; then
-    echo "pyraft-fast needs Python 3.10 or newer${wanted:+ ($wanted is not)}; name one with: make PYTHON=/path/to/python3" >&2
-    exit 1
-fi
+python=$("$(dirname "$0")/python.sh" "${3:-}")
 short=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
 
 "$python" -c 'import venv, ensurepip' >/dev/null 2>&1 || need "Python's venv module" "python$short-venv"

@@ -1,13 +1,10 @@
 #!/bin/sh
-# Builds the sdist, and from it a manylinux wheel for each given interpreter. Each file reaches ./dist
-# only if its description renders, and a wheel only if it also works outside the checkout.
-# Usage: tools/wheels.sh PYTHON...
+# Builds the sdist, and from it a manylinux wheel. They reach ./dist only if their descriptions
+# render, and the wheel works outside the checkout.
+# Usage: tools/wheels.sh PYTHON
 set -eu
 
-if [ $# = 0 ]; then
-    echo "no Python to build for; name one with: make wheels PYTHONS=/path/to/python3" >&2
-    exit 1
-fi
+python=$1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
@@ -19,27 +16,24 @@ quietly() { # show a command's output only if it fails
     "$@" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
 }
 
-"$1" -m venv "$work/tools"
+"$python" -m venv "$work/tools"
 tools=$work/tools/bin
 quietly "$tools/pip" install auditwheel build patchelf 'readme-renderer[md]' twine
-# Building from an sdist keeps the leftovers of earlier builds out of the wheels.
+# Building from an sdist keeps the leftovers of earlier builds out of the wheel.
 quietly "$tools/python" -m build --sdist --outdir "$work" .
 quietly "$tools/twine" check --strict "$work"/*.tar.gz
 "$tools/python" tools/check_description.py "$work"/*.tar.gz >"$work/notes"
 mkdir -p dist
 
-for python in "$@"; do
-    echo "building for $("$python" -V); this takes a few minutes the first time"
-    venv=$work/venv
-    "$python" -m venv --clear "$venv"
-    quietly "$venv/bin/pip" wheel --no-deps --wheel-dir "$venv/built" "$work"/*.tar.gz
-    quietly env PATH="$tools:$PATH" auditwheel repair --wheel-dir "$venv/tagged" "$venv"/built/*.whl
-    wheel=$(echo "$venv"/tagged/*.whl)
-    quietly "$tools/twine" check --strict "$wheel"
-    quietly "$venv/bin/pip" install --prefer-binary "$wheel"
-    quietly "$venv/bin/python" tools/smoke_test.py
-    mv "$wheel" dist/
-    echo "built and tested dist/${wheel##*/}"
-done
-mv "$work"/*.tar.gz dist/
+echo "building the wheel; this takes a few minutes the first time"
+venv=$work/venv
+"$python" -m venv "$venv"
+quietly "$venv/bin/pip" wheel --no-deps --wheel-dir "$venv/built" "$work"/*.tar.gz
+quietly env PATH="$tools:$PATH" auditwheel repair --wheel-dir "$venv/tagged" "$venv"/built/*.whl
+wheel=$(echo "$venv"/tagged/*.whl)
+quietly "$tools/twine" check --strict "$wheel"
+quietly "$venv/bin/pip" install --prefer-binary "$wheel"
+quietly "$venv/bin/python" tools/smoke_test.py
+mv "$wheel" "$work"/*.tar.gz dist/
+echo "built and tested dist/${wheel##*/}"
 cat "$work/notes"

@@ -12,20 +12,13 @@ jobs:
   test-long:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"]
-        include:
-          - python: "3.10" # the lowest versions have wheels for it
-            variants: test-posix test-lowest
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # tests build earlier releases from the history
+          fetch-depth: 0 # a test builds the last release from the history
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - uses: actions/setup-node@v6
         with:
           node-version: "26"
@@ -35,7 +28,7 @@ jobs:
       # Chromium's sandbox needs user namespaces, which Ubuntu 24.04 denies to programs without
       # an AppArmor profile.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make test-long PYTHON=python VARIANTS="${{ matrix.variants }}"
+      - run: make test-long PYTHON=python VARIANTS=test-posix
 
   other-checks:
     runs-on: ubuntu-24.04

@@ -15,18 +15,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        runner: [ubuntu-24.04]
-        python: ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"]
-        include:
-          - runner: ubuntu-24.04-arm
-            python: "3.15"
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     steps:
       - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # tests build earlier releases from the history
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - run: sudo apt-get update && sudo apt-get install -y redis-server redis-tools
       - run: make test PYTHON=python
 
@@ -39,8 +33,6 @@ jobs:
       PYRAFT_FAST_TEST_STRICT: "" # this runner has no Redis 7.0
     steps:
       - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
       - uses: actions/setup-python@v6
         with:
           python-version: "3.15"

@@ -57,7 +57,7 @@ def translate() -> list[Extension]:
         sources[module.compiler].append(module.source)
 
     options.report("translating Python and Cython to C")
-    # From Python 3.14 on, the processes that Cython starts would otherwise run setup.py anew.
+    # The processes that Cython starts would otherwise run setup.py anew.
     multiprocessing.set_start_method("fork", force=True)
     gc.set_threshold(200_000)  # Cython builds large trees, and keeps them to the end
     native = [_native(path) for path in sources["pyx"]]

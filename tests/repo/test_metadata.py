@@ -29,7 +29,7 @@ README = "[a](docs/a.md#b) ![c](d.png) `node[Orders](x)` [e](https://example.org
 def run_setup(folder: Path, system: str, command: str, settings: str = "") -> tuple[str, str]:
     shutil.copy(ROOT / "setup.py", folder)
     (folder / "README.md").write_text(README)
-    (folder / "pyproject.toml").write_text(settings)
+    (folder / "pyproject.toml").write_text(f"[project.urls]\n{settings}")
     words = [sys.executable, "-c", SCRIPT, system, command]
     done = subprocess.run(words, cwd=folder, capture_output=True, text=True)
     return done.stdout.strip(), done.stderr
