@@ -7,8 +7,6 @@ Each subcommand imports its own modules. That keeps startup fast, and Ctrl-C dur
 exits without a traceback.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import os

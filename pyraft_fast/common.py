@@ -4,8 +4,6 @@ The `ERROR_*` constants are shared instances for a handler to *return*. To raise
 new `RaftException`. Programs also get some standard modules from `from common import *`.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -10,8 +10,6 @@ node.request("setnx", ...)` does not mistake it for success. An error that was r
 program created itself, is truthy like any exception, because much code relies on `if error:`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ The serving thread sets the answer. Other threads can block, poll, register a ca
 "No answer yet" and "the answer is nil" are distinct states.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import deque

@@ -5,8 +5,6 @@ user scripts. That is safe while the node runs, because a partly written entry i
 may contain uncommitted entries; a running node's commands show only applied ones.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

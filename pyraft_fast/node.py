@@ -10,8 +10,6 @@ While it runs, only write handlers may change `data`, and they must do the same 
 A machine is a class whose fields are replicated, and whose marked methods are commands.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import socket

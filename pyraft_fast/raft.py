@@ -8,8 +8,6 @@ A program of your own either calls `make_default_node()` or adds its flags to a 
     node = raft.RaftNode(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
 """
 
-from __future__ import annotations
-
 import argparse
 import copy
 import logging

@@ -6,8 +6,6 @@ max-age:MS     sees every write acknowledged at least MS milliseconds before the
 local          sees whatever the node has, however stale
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import READ_AGE_MS_MAX

@@ -5,8 +5,6 @@ the `.py` files instead. The simulator's own commands do that too, because they 
 insert bugs.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A shell starts background jobs with SIGINT ignored, and the nodes that tests sta
 that. The tests need nodes that react to SIGINT.
 """
 
-from __future__ import annotations
-
 import gc
 import signal
 import threading

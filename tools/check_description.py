@@ -4,8 +4,6 @@ Usage: python tools/check_description.py SDIST. It fetches nothing: a link into 
 name a file of the sdist.
 """
 
-from __future__ import annotations
-
 import email
 import re
 import sys

@@ -7,8 +7,6 @@ supported Python, and becomes importable modules below FOLDER. mypyc's C fits on
 generated it, and becomes object files that show only that it compiles.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Run `.venv/bin/python -m tools.failover_picture` in a checkout. It needs Chromium.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 from pathlib import Path

@@ -4,8 +4,6 @@ Usually mypy does that where an object is passed. These objects travel through a
 dict or a cast, so a renamed method would go unnoticed. Nothing runs this file.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.groups import SiblingNodes
 from pyraft_fast._commands.upgrades import VersionedMachines

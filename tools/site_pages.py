@@ -5,8 +5,6 @@ each source file or folder that a page links to, and points the links at those p
 the docstrings of the names that docs/api.md lists.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -3,8 +3,6 @@
 They replicate, run a script, snapshot and restart. This needs only the package and the README.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import re

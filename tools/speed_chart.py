@@ -1,7 +1,5 @@
 """Draws the README's chart from the tables in the manual."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -6,8 +6,6 @@ part of the id, that fact is in every list of ancestors, and nodes of earlier re
 Those releases drew only odd ids.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from random import Random

@@ -1,7 +1,5 @@
 """The system's limits. `ext/include/limits.pxi` mirrors those that C code needs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 KIB: Final = 1024

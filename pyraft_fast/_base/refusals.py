@@ -3,8 +3,6 @@
 On the wire they differ only in their released texts, which no other module looks into.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

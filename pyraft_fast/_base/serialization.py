@@ -8,8 +8,6 @@ and keys may be any bytes. Code that runs all the time uses `_entry.packb` and `
 instead, which take the same values and give the same bytes.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Annotated, Any, Final, NoReturn, TypeAlias, TypeVar

@@ -13,8 +13,6 @@ something, are in `limits.py`. The capacity of a buffer, or of a page inside one
 stays with that structure, whose own tests fill it many times over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

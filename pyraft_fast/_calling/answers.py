@@ -5,8 +5,6 @@ answer therefore reaches us encoded: as a `PackedAnswer`, which is a machine's a
 as a `RawReply`, which is in Redis' protocol, RESP. A Python caller needs the value back.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

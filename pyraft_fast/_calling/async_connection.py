@@ -7,8 +7,6 @@ A hung node may keep its socket open. So the connection closes itself if it expe
 bytes arrive for `silence` seconds. Retrying is up to the caller.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections import deque

@@ -6,8 +6,6 @@ check whether it should stop. It would wake up with that payment, and deliver it
 the new leader's task. So we record each such wait, and `_server.tasks` ends it with `release`.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 They are handlers and built-in commands. The calls of machines are in `methods`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._commands.handlers.calls import words_of

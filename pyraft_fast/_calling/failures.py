@@ -14,8 +14,6 @@ Replies come from the network. So we use only classes that are already imported,
 their `__init__`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Mapping
 from functools import partial

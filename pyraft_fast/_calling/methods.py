@@ -11,8 +11,6 @@ A proxy only encodes the arguments. Its node or client supplies `ask`, the funct
 A call is under way as soon as it is made, even if nobody awaits it.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -21,8 +21,6 @@ blocked: by a thread that waits for it, or else by a periodic sweep in the relay
 messages. While an attempt is in flight, its connection is the call's `transport` (see `pending`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import select

@@ -30,8 +30,6 @@ attempt 1 may still be on its way, and the attempts go on.
 Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from math import inf

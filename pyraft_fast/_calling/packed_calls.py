@@ -9,8 +9,6 @@ string with its arguments, optionally inside RAFT.ONCE and followed by an OpenTe
 gate like any other command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 

@@ -20,8 +20,6 @@ the caller. The first answer stands, so a `finish` after a timeout just cleans u
 Only one thread at a time works on a call's attempts. Its timeout may strike in any thread.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from math import inf

@@ -21,8 +21,6 @@ From the node, in any order:
     LEAVING NUMBER LINE      an error because this process gives up the node; another may take it
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from typing import Any, Final

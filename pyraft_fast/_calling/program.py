@@ -15,8 +15,6 @@ A `ProgramCall` goes through `_start` to `_attempt`. The base classes in `pendin
 in flight, and set the rules for ending an attempt.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from functools import partial

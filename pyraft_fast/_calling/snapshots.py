@@ -8,8 +8,6 @@ No node is started. We load the machine's stores from the file, and the catalog 
 wrote them. If the caller's class is newer, we migrate the copy in memory. The file never changes.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -4,8 +4,6 @@ The caller may be a plain thread, which has no event loop. The node's loop would
 slow handler holds it up, and the call must time out all the same.
 """
 
-from __future__ import annotations
-
 import heapq
 import threading
 import time

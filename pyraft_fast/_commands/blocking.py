@@ -11,8 +11,6 @@ Waiting clients cost no log entries and no polling. A command never blocks insid
 when another handler calls it; it returns `otherwise` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from datetime import timedelta
 from typing import Any, Final, TypeVar

@@ -7,8 +7,6 @@ An expired key may still be in the store, waiting for its removal. So before a w
 deadline, `tracker.expire_key` removes such a key. Otherwise `clear_ttl` could revive it.
 """
 
-from __future__ import annotations
-
 from collections.abc import MutableMapping
 
 from pyraft_fast._commands.gate import Gate

@@ -1,7 +1,5 @@
 """A write's effect on each of its keys, as a command that another group can repeat on that key."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any, Final
 

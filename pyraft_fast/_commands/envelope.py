@@ -8,8 +8,6 @@ A session whose name starts with the byte 1 *keeps types*. Its caller is Python 
 write's value instead of its RESP.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from typing import Any, Final

@@ -11,8 +11,6 @@ Logs and older releases have these numbers, so they must never change. From agre
 commands are compared by `reach` instead.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

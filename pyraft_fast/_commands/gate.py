@@ -4,8 +4,6 @@ Every command passes `Gate.admit`, whether a client, a transaction, a script, a 
 program sends it. The senders differ only in their `Caller`.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

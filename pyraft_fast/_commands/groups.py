@@ -3,8 +3,6 @@
 `_server.groups` implements and documents them. It imports this package, so we cannot import it.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from pyraft_fast.future import Future

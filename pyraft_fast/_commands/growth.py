@@ -8,8 +8,6 @@ must do the same on every node, so a full node begins its batches with the comma
 Older levels lack that. There a script may run only if its text shows that nothing in it grows.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final, TypeVar

@@ -4,8 +4,6 @@ The same call may also come from a Redis client or out of the log, as a plain li
 source nor a trace. The functions here take either form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 from typing import Any, Final

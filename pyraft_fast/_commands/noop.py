@@ -5,8 +5,6 @@ existing member. Redis does not propagate them. We answer them like linearizable
 entry, no sync and no work on other nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 

@@ -9,8 +9,6 @@ answers without secrets. Only the receiving node knows which it has heard from, 
 TEXT, which travels with the call to the node that runs it.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._commands.envelope import COMMAND_AT, is_wrapped

@@ -7,8 +7,6 @@ Some have one spelling. `RAFT SHUTDOWN` stops one node, but `RAFT.SHUTDOWN` stop
 commands that carry another one, such as `RAFT.ONCE`, are recognized by their first word.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._store.words import Words

@@ -14,8 +14,6 @@ Logs and older releases have these numbers, so they must never change. From agre
 handlers are compared by `sources` instead.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 import zlib

@@ -5,8 +5,6 @@ holds back a client's writes while too many megabytes of replies are due to it. 
 changes nothing, and may raise CommandError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final

@@ -8,8 +8,6 @@ Programs of earlier releases may do that in a machine's command too. One that fa
 loop has changed nothing, so `CommandRun` runs it again with the loop, and warns.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from asyncio import current_task

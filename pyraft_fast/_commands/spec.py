@@ -10,8 +10,6 @@ summary, and any fields of `CommandSpec`. Dispatch, COMMAND, permissions, events
 read the spec.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

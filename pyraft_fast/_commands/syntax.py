@@ -4,8 +4,6 @@ A syntax is written as in a manual: UPPER CASE tokens, `[optional]` parts, alter
 `<>` or `[]`, and `...` to repeat the previous part.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

@@ -8,8 +8,6 @@ Callbacks such as `on_leader` live in the same table, as a function or a list, b
 call them. A malformed entry is refused when it is assigned, not when a client first uses it.
 """
 
-from __future__ import annotations
-
 import inspect
 import threading
 from collections.abc import Callable, Iterable, Mapping

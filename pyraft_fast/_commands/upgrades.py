@@ -3,8 +3,6 @@
 `machines._versions` and `_server.upgrades` each implement one side, and neither imports the other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from threading import RLock

@@ -12,8 +12,6 @@ All nodes run version 1 until all of them have version 2. You can delete `price_
 an entry for it. `raft_versions_needed` in INFO lists the versions that are still needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 

@@ -4,8 +4,6 @@ Host names are resolved when a connection is made, not here. If a restarted pod 
 a name does not exist yet, the next attempt picks up the change.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import ipaddress

@@ -5,8 +5,6 @@ or flags of redis-server, and for both we can say what to type instead. `FlagPar
 commands. `NodeParser` adds a short `--help`. The flags themselves are declared in `settings`.
 """
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import os

@@ -9,8 +9,6 @@ wraps its output, and the four characters in its second line must not let anybod
 password is being changed, the other one stands in a line `also PASSWORD`.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import re

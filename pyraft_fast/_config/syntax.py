@@ -3,8 +3,6 @@
 Any line may hold a password, so errors name the line and do not quote it.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 import re

@@ -7,8 +7,6 @@ It ignores SIGINT and SIGTERM, and exits when the serving process tells it to or
 user code.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

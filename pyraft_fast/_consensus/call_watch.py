@@ -4,8 +4,6 @@ The serving process cannot do that itself, since the write may keep the GIL. If 
 the next leader then knows which call to distrust; see `_server.time_limits.suspects`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

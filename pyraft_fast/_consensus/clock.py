@@ -10,8 +10,6 @@ To know how long it was down, a node keeps the offset between cluster time and t
 small file. That offset is valid until the machine reboots.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from pyraft_fast._ipc.system import System

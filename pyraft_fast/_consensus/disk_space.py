@@ -12,8 +12,6 @@ case an operator frees space. A leader hands over in the meantime. After that th
 advice. Its files are intact, and it can be restarted once there is space.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

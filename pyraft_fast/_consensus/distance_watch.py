@@ -5,8 +5,6 @@ a heartbeat interval. The holder uses two thirds of a loan, and the leader's lea
 that old when it lends. So the lease must be two and a half times that long.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -30,8 +30,6 @@ Use the driver only in the consensus process's loop, and call `wake` after givin
 To stop, call `return_loan`, close the links, call `rest`, wait for `is_published`, and `close`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

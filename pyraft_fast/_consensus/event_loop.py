@@ -7,8 +7,6 @@ The simulator, the tests and systems without epoll use other loops. There, `poll
 same interface on top of asyncio's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

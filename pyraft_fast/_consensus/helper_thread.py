@@ -3,8 +3,6 @@
 This module is not compiled, so that the simulator can replace it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading

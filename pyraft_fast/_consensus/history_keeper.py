@@ -5,8 +5,6 @@ each look at the disk. The work runs in the thread that also retires snapshots, 
 changes its name meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

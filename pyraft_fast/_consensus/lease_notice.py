@@ -6,8 +6,6 @@ or membership that ends it (`_raft.leases`). On a sole voter, linearizable reads
 Likewise, a follower withdraws its loan before it acknowledges an entry or returns the loan.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER

@@ -4,8 +4,6 @@ Such a client is no member, and nothing waits for it. While it keeps asking, the
 as for a lagging follower, within the same limits. If it falls further behind, it misses entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

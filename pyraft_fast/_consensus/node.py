@@ -19,8 +19,6 @@ beforehand, with cluster 0. Batches that arrive before there is a driver are dro
 again later with RESEND.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

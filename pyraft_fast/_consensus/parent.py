@@ -4,8 +4,6 @@ If the serving process dies (the pipe closes, or our parent changes), this proce
 cleanup is needed, because the log on disk is always consistent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

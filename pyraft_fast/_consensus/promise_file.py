@@ -5,8 +5,6 @@ A node with a timeout of 3 s promises its leader not to vote for that long. If i
 stays there until those leases are over. Without a file, the default timeout is assumed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -17,8 +17,6 @@ When the reader is woken depends on who is waiting:
   following ones accumulate for those few milliseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@
 covers them, `drop` deletes everything before the cut. Neither keeps any state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Decide when the serving process should resend batches that may not have reached the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -6,8 +6,6 @@ for the time slices of other programs. On a busy machine, a client that sends on
 would lose milliseconds at each step. So without load the process keeps the normal policy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

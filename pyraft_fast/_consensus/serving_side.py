@@ -4,8 +4,6 @@ A batch keeps growing in the mailbox until it is taken. The driver takes it as l
 that the cost per batch is spread over more commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyraft_fast._consensus.transport.proposals import Proposal, new_proposal

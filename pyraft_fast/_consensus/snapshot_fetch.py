@@ -6,8 +6,6 @@ That member sends its newest snapshot or has one written. The transfer works lik
 publishing resumes after the snapshot.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from pyraft_fast._base.serialization import convert

@@ -1,7 +1,5 @@
 """A member's figures for INFO, collected without I/O."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The consensus process's `System`, which also supplies its threads."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

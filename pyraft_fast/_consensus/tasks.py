@@ -1,7 +1,5 @@
 """Tasks whose exceptions stop the process at once."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

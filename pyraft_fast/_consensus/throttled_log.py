@@ -1,7 +1,5 @@
 """Rate limiting for repetitive log messages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

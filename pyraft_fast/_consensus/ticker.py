@@ -8,8 +8,6 @@ An idle node sleeps for several ticks at a time, because waking the process cost
 does. Those ticks are counted together, before any other event is handled.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 TICK_MS: Final = 10

@@ -12,8 +12,6 @@ The package's `__init__` is skipped. It only provides the public names, which wo
 serving side and the command tables.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import runpy

@@ -4,8 +4,6 @@ The mark is a small file that both processes map. So consensus can read it while
 the GIL or after it has died, and the next start finds it too. Writing it takes no system call.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 from typing import Final, NamedTuple, TypeAlias

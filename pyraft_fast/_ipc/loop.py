@@ -1,7 +1,5 @@
 """Event loops, and the ways into them from other threads."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures.thread  # noqa: F401  # too late once a program's main thread has ended
 import signal

@@ -5,8 +5,6 @@ other greenlets, and make asyncio believe that they run inside it. So each loop 
 gevent's locks work between threads, but its way to fork works only in the main one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import concurrent.futures

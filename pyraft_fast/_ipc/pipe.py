@@ -10,8 +10,6 @@ package, input is validated: an excessive length, an unknown type, or a missing 
 raises ProtocolError, after which the link must be closed.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias

@@ -4,8 +4,6 @@ They travel like the notes about digests, but the consensus processes keep them.
 passes those that it does not know on to its serving process, which ignores their version.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb

@@ -6,8 +6,6 @@ wakeup first and take records afterwards. That way a signal that comes in betwee
 and no record is missed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._ring import Ring

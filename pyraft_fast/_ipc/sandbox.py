@@ -1,7 +1,5 @@
 """Runs calls in a forked child, whose crash or hang costs this process nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -11,8 +11,6 @@ variables that it inherits: those for locating files and debugging, but none tha
 make it import other code.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

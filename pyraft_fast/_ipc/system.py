@@ -5,8 +5,6 @@ else. The simulator passes in its own, so the same code runs on virtual time. Th
 functions themselves, so a hot path that keeps one pays nothing for the indirection.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import time

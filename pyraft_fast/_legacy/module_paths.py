@@ -5,8 +5,6 @@ module `pyraft_fast.machines._values.table`. A second copy would define a second
 no machine would recognize.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from importlib import import_module

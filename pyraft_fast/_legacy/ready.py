@@ -6,8 +6,6 @@ They run on today's machines and call their helper methods.
 
 # mypy: disable-error-code="attr-defined, no-any-return, has-type"
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from pyraft_fast._legacy.machines.released import keep_for_replays

@@ -1,7 +1,5 @@
 """Adds a node's flags to a parser, and turns flags, variables and `--config` into settings."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -9,8 +9,6 @@ handler often only sets a flag, which the program cannot look at while we keep i
 Slow steps run in a thread, so nothing here blocks the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -7,8 +7,6 @@ A test run or a management command imports the same module without those flags. 
 with a placeholder for its id and address. The missing flags are an error only if it is started.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

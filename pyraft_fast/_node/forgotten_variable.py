@@ -7,8 +7,6 @@ arguments at all, and the node would take the default address and folder in sile
 We recognize a server by its frames on the stack. That is a guess, so it only adds a message.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -12,8 +12,6 @@ handlers, with a port at some offset from the node's. The engine serves the one 
 start the others. Where a node is shared, a worker is a process of the web server.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 import os

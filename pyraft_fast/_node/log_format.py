@@ -1,7 +1,5 @@
 """Sets up logging as `-loglevel` and `-logfile` ask, with lines in pyraft's format."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from datetime import datetime

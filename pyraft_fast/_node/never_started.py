@@ -5,8 +5,6 @@ A script that lacks its final `node.run()` would otherwise exit at once, with no
 that it was run in order to be a node. Other programs may make a node and rightly never start it.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

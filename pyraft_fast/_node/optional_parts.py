@@ -1,7 +1,5 @@
 """Lets the optional parts adjust a node's settings, so that `RaftNode` shows the plain case."""
 
-from __future__ import annotations
-
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast.errors import ConfigError

@@ -1,7 +1,5 @@
 """Another member as user code sees it, with pyraft's attribute names."""
 
-from __future__ import annotations
-
 from pyraft_fast._config.address import parse_address
 
 

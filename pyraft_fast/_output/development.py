@@ -1,7 +1,5 @@
 """A node's side of `pyraft-fast dev`, which names a file in the environment of its nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json

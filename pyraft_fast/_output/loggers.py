@@ -8,8 +8,6 @@ worker would hang at its first log line. So forks and our records wait for each 
 lock, since a signal handler may log, and the program's handlers have locks of their own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

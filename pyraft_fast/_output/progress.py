@@ -1,7 +1,5 @@
 """A progress line, shown only on a terminal."""
 
-from __future__ import annotations
-
 import time
 from math import ceil
 from typing import Final, TextIO

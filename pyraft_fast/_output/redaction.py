@@ -1,7 +1,5 @@
 """The names whose values `pyraft-fast log` and the status page hide, whatever their type."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ The server reports its figures in one dict, `info`. Most are plain data, but a f
 its own classes. INFO and the status page may not import those, and use these protocols instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ Error trackers report records of the level ERROR, and group them by the exceptio
 traceback. So a record gets the program's own exception, and not our wrapper around it.
 """
 
-from __future__ import annotations
-
 import logging
 import traceback
 from typing import Any

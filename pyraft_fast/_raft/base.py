@@ -3,8 +3,6 @@
 Leases and reads are parts of `RaftState` that need these fields, so those are in a base class.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from pyraft_fast._native._queues import Numbers

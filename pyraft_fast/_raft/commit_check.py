@@ -9,8 +9,6 @@ that it has applied and answered. Claiming to agree would make the leader count 
 node does not have. So it stops with an explanation, and the others carry on.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._raft.log import UNKNOWN
 from pyraft_fast._raft.messages import Message
 from pyraft_fast._raft.state import RaftState

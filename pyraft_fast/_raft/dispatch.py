@@ -1,7 +1,5 @@
 """Which rule handles which kind of message, in each role."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -27,8 +27,6 @@ voter sends no requests. It leads at once, but sends no entry or heartbeat until
 (`is_term_durable`).
 """
 
-from __future__ import annotations
-
 from pyraft_fast._native._entry import KIND_NOOP
 from pyraft_fast._native._quorum import vote_result
 from pyraft_fast._native._wire import Entry, Message

@@ -1,7 +1,5 @@
 """Whether a node would make a good leader: its serving process' reports, and its disk."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 LATE_TICKS: Final = 100  # an entry that has not reached a disk by then is late

@@ -5,8 +5,6 @@ truncates conflicting entries, and replies once the new ones are on disk. A node
 leaders in one term stops.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._native._wire import Message
 from pyraft_fast._raft import commit_check, removal
 from pyraft_fast._raft.base import compose

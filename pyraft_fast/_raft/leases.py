@@ -51,8 +51,6 @@ stays correct until it expires, whatever happens to the leader. The driver must 
 anything leaves the node that reveals a later commit, a vote, a transfer or a new membership.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._quorum import commit_index

@@ -37,8 +37,6 @@ dies delays writes once, until its loan ends. One that is too slow then gets no 
 and one that stops reading stops asking.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._wire import Message

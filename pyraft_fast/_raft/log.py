@@ -10,8 +10,6 @@ and reports when they have reached the disk. The invariants are:
   4.1).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from typing import Final, Protocol

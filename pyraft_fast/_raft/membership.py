@@ -21,8 +21,6 @@ encoded in front of the removed incarnations, because release 0.9 refuses any fu
 passes that list on. The two cannot be confused: an incarnation has 32 bits, and an ancestor more.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import ANCESTORS_MAX, INCARNATION_MAX, MEMBERS_MAX, TOMBSTONES_MAX

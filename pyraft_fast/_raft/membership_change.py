@@ -19,8 +19,6 @@ timeout (4.2.1). A leader that removes itself keeps leading until the change is 
 steps down (4.2.2). A removed node is notified when its removal is committed.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft import removal, replication, transfer

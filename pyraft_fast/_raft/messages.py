@@ -38,8 +38,6 @@ Releases before 0.4.0 reject the last three kinds. They never get one, since the
 for a loan and make none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import IntEnum
 from typing import Final

@@ -15,8 +15,6 @@ A transfer holds up writes, and the preferred node may fail again and again. So 
 with each attempt: 1 s, 2 s, 4 s and so on up to 64 s. It starts over after ten calm minutes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._raft import transfer

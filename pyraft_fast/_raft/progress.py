@@ -7,8 +7,6 @@
 A dead peer costs one message plus heartbeats. Nothing is queued for it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._queues import Numbers

@@ -12,8 +12,6 @@ stop:
 - Roles change only as listed in LEGAL.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -17,8 +17,6 @@ A follower's loan (see `loans`) is only published. A read that reaches the core 
 perhaps because a key is about to expire, and goes to the leader.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._queues import Queue

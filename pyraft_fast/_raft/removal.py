@@ -4,8 +4,6 @@ A node that lags may never receive the entry that removes it, and would start el
 any node that knows of the committed removal answers its messages with REMOVED.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._raft.base import compose
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.state import RaftState

@@ -9,8 +9,6 @@ A network partition looks the same as dead nodes. So a member is removed only if
 voters remain and they could lose one more. If two of five are cut off, neither is removed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._raft.membership import Member

@@ -10,8 +10,6 @@ carry the commit index, the clocks and the newest read round. A leader that has 
 majority for an election timeout steps down (thesis section 6.2).
 """
 
-from __future__ import annotations
-
 from pyraft_fast._base.limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
 from pyraft_fast._native._entry import ANY_SENDER
 from pyraft_fast._native._quorum import commit_index

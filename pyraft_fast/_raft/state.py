@@ -4,8 +4,6 @@ The rules import this module, so it cannot import them. Two transitions have to 
 the same, and do so through hooks that `Raft` overrides.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -6,8 +6,6 @@ appears within an election timeout, the leader aborts the transfer and carries o
 how late messages of an aborted transfer are handled.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._raft.base import compose

@@ -12,8 +12,6 @@ Works must be written and reported in the order they were taken. The driver may 
 the disk is busy. `commit`, `reads` and the remaining fields can be used at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum

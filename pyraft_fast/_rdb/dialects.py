@@ -5,8 +5,6 @@ refuse only a type that we do not know. But both projects have gone on counting 
 a hash in Redis, and a set in Valkey 10. Valkey's own versions begin at 80.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._rdb.reader import RdbReader

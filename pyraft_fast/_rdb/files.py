@@ -8,8 +8,6 @@ The layout:
     0xFF, checksum           the end; a checksum of 0 means that there is none
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """The plain form of a hash in which some fields have deadlines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -9,8 +9,6 @@ Empty input gives an empty list, because `Reader` returns b"" for a string that 
 decoders raise BadPayload for malformed input.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast.errors import BadPayload

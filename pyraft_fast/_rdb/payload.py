@@ -11,8 +11,6 @@ Redis ignores what follows the body, so it gets a record's flat form. A record t
 has no body, and Redis refuses it. `_commands.data.records` knows the typed part.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final

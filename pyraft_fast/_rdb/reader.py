@@ -7,8 +7,6 @@
 Lengths are not trusted. Each is checked against the available bytes or a limit.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Final

@@ -11,8 +11,6 @@ After the listpacks come the counters, then the groups with their pending entrie
 Source: files written by redis-server.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any, Final
 

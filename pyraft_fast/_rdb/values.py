@@ -1,7 +1,5 @@
 """Decodes values in the RDB encodings that Redis has used since version 2."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

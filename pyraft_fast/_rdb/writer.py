@@ -3,8 +3,6 @@
 When Redis loads them, it converts them to the encoding that its settings call for.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from itertools import chain

@@ -1,7 +1,5 @@
 """The private names of asyncio that we use. If one is missing, this module fails to import."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys

@@ -4,8 +4,6 @@
 The simulator does that to inspect each step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 

@@ -9,8 +9,6 @@ held at that moment, and nobody releases them. A new child therefore shows that 
 replaced if it falls asleep instead. Callers limit how long it may hang later.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

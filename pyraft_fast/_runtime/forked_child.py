@@ -1,7 +1,5 @@
 """Owns a forked child: its pid, the channel to it, and its reaping."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -6,8 +6,6 @@ only if they can do without them.
 The checks of `sys.platform` beside `IS_LINUX` are for mypy, which also reads this code as on macOS.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

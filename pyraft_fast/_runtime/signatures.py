@@ -1,7 +1,5 @@
 """The parameters of a program's function whose annotations do not concern us."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable

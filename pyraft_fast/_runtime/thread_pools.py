@@ -6,8 +6,6 @@ so a migration could not multiply two matrices.
 threadpoolctl would do the same as one more dependency, but it does not look into PyTorch's library.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

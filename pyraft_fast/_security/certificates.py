@@ -7,8 +7,6 @@ certificate. A node starts with those and warns, because it has nothing better a
 files by itself. A running node refuses new files that have a flaw which the old ones did not have.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import time

@@ -1,7 +1,5 @@
 """Checks the certificate and secret files that settings name, before a node relies on them."""
 
-from __future__ import annotations
-
 from pyraft_fast._config.passwords import check_password
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.certificates import DATES, TRUST, Contexts, NodeContexts

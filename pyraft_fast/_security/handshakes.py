@@ -1,7 +1,5 @@
 """Limits how many connections may be in their handshake, and for how long."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

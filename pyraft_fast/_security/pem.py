@@ -3,8 +3,6 @@
 Nothing here decides whether a peer is trusted. OpenSSL does that.
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 import re

@@ -5,8 +5,6 @@ value, and it checks the files at most once a second. If the new files are refus
 stays in use and the reason is logged once.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Sequence

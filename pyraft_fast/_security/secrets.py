@@ -10,8 +10,6 @@ Comment lines are skipped, since anybody could guess "# Ansible managed". A gene
 begin with "#" too, so a line that stands alone is always taken as the secret.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Sequence
 from functools import partial

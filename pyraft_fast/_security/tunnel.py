@@ -5,8 +5,6 @@ waits in `PendingHandshakes` and costs only what OpenSSL needs. All tunnels of a
 receive buffer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

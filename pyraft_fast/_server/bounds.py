@@ -4,8 +4,6 @@
 read as C integers and tests can still lower.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._base import limits

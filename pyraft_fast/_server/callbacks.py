@@ -7,8 +7,6 @@ The exception is an `on_start` that does not return, as in programs for pyraft t
 server there. It has a thread of its own, and later callbacks wait for it only briefly.
 """
 
-from __future__ import annotations
-
 import inspect
 import queue
 import threading

@@ -6,8 +6,6 @@ calls `take`, `release` and `sleep`. `link.child` implements this with a real pr
 cluster does so in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol

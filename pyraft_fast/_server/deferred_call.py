@@ -1,7 +1,5 @@
 """An action that runs once, soon, however often it is asked for."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

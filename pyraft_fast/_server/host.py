@@ -4,8 +4,6 @@ The public `RaftNode` is built on this package, which therefore cannot import it
 little that the server needs from it. Tests implement it with something smaller.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from threading import RLock

@@ -6,8 +6,6 @@ logged. An exception in one of our own callbacks may leave half an update behind
 the node. Everything that is scheduled through this wrapper is *marked* as ours.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Any part of a replica may find a fatal error, and all others must then stop at o
 this one object, and look at it before they apply, answer or save anything.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.host import Host
 from pyraft_fast.errors import RaftException

@@ -14,8 +14,6 @@ Callers may assume only this:
     dirty pages and reports success the next time, so a retry proves nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import mmap

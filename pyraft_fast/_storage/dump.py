@@ -3,8 +3,6 @@
 A damaged file is shown up to its first bad byte. The last line then says what is wrong and where.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -10,8 +10,6 @@ release knows the new name. That name says all that `retention` needs, so no fil
 Times are in seconds since the epoch. A node can do without any of these files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable, Iterable

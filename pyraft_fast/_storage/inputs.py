@@ -1,7 +1,5 @@
 """Opens the files that users name, which may be gzipped or arrive through a pipe."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

@@ -3,8 +3,6 @@
 Several nodes may share a folder, so only the files of one are touched.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -4,8 +4,6 @@ It is an flock, so the kernel releases it when its last holder exits. The pid in
 only in error messages.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

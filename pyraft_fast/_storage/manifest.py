@@ -6,8 +6,6 @@ manifest, a small file, names the log, its newest segment, and how much of that 
 lag behind, or be missing as in the folders of older releases, but it is never ahead of the log.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK, Disk, failing, list_folder
 from pyraft_fast._storage.names import NodeFile

@@ -34,8 +34,6 @@ Segments are ordered by the sequence number inside them, not by name. After a tr
 segments can start at the same index.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

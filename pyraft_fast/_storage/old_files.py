@@ -5,8 +5,6 @@ oldest first, and the folder is synced after each one. A power failure therefore
 in the log.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable

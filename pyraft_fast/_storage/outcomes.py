@@ -9,8 +9,6 @@ of that one, so whatever a restore or an archive can still get from the log has 
 replaced file follows those entries into the history.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 from bisect import bisect_left

@@ -3,8 +3,6 @@
 The parts of an item are consecutive. Long values are decoded in steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 

@@ -8,8 +8,6 @@ because the edit may be in any package that it uses. The files of all its module
 We compare contents by module name. Paths and times change with every build of an image.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -9,8 +9,6 @@ and None. Anything else, such as an object that the original could write but nev
 rejected with its position.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """Reads log entries from open segments, at their recorded positions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -16,8 +16,6 @@ If there was no room for any of them, a base may have no successor of the right 
 the same once it has been retired for twice the duration, because it holds deleted data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

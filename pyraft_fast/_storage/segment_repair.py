@@ -3,8 +3,6 @@
 The node keeps all segments open, so their bytes stay readable until it stops.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from pyraft_fast._base.limits import MIB

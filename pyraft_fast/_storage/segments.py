@@ -28,8 +28,6 @@ was synced, the log is damaged after all. `write_groups` explains how zeros in t
 from looking like a missing sector.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ An unreadable or damaged file counts as missing, so use them only for data that 
 without.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb, unpackb

@@ -16,8 +16,6 @@ it is later damage. Items are plain msgpack and are never executed. Their meanin
 caller.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -10,8 +10,6 @@ record which of them were written.
 This module knows nothing about a segment's content.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -29,8 +29,6 @@ recording that the earlier bytes were durable.
 parses them when a log is opened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 

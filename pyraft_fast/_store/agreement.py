@@ -19,8 +19,6 @@ no agreement: each node runs the handlers in its own table.
 This module has only the agreement's types and encoding. `_server.upgrades` negotiates it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeAlias

@@ -14,8 +14,6 @@ the alias ["seats", 7]. Loading it puts the origin's object at the alias. All no
 the two at entry 12.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 from operator import getitem

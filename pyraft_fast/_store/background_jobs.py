@@ -7,8 +7,6 @@ do. It must not change anything that a handler could notice. `wake` is called wh
 queued. The store's owner then calls `do_some` periodically until none are left.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

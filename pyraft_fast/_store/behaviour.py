@@ -9,8 +9,6 @@ The store holds this object, rather than the dispatch table, because a program's
 built-in command's function directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from typing import Any
 

@@ -17,8 +17,6 @@ enum is written as its value.
 ext/snapshot writes the same forms straight from the stored values, so change both together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Hashable, Iterator
 from contextlib import suppress
 from itertools import chain

@@ -15,8 +15,6 @@ If a batch has nothing but calls, its entry is a change set, which further such 
 may share. Results that are too long for one entry go ahead in PART commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 

@@ -7,8 +7,6 @@ Lists, dicts, sets and their subclasses are copied deeply. Strings and numbers a
 need no copy. Instances of a program's own classes are left to the program.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Sized
 from typing import Any, Final

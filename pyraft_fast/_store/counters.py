@@ -13,8 +13,6 @@ An item that is a record, such as a lock's holder, is a msgpack map of its field
 number from which a counter is to continue.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

@@ -12,8 +12,6 @@ A store with a name instead of a number belongs to the program or the system, an
 the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar

@@ -4,8 +4,6 @@ These actions go through the log so that every node performs them on the same st
 names are defined where they are explained: in `databases`, `full_checks` and `repairs`.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._store.repairs import Declaration
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Words

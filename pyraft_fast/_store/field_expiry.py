@@ -12,8 +12,6 @@ same fields.
 A `clock` here is 0 for the log's clock, and 1 for the wall clock (see `store`).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Hashable, Iterable
 from typing import Any, Final, Protocol

@@ -7,8 +7,6 @@ data. We ask the allocators instead. A snapshot's fork is another process and is
 returned, so we try only when it has grown well beyond what the last attempt left.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

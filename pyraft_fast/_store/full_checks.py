@@ -17,8 +17,6 @@ must depend only on its words and the data.
 Sizes and costs are counted in *values*: the elements of a container at all depths.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Final

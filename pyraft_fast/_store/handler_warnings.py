@@ -4,8 +4,6 @@ Programs may rely on each of these behaviours, so nothing here changes data or r
 continues a sentence that begins with the handler's name: "handler 'pay' assigned to a key ...".
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._keyspace import MACHINE_ADVICE

@@ -4,8 +4,6 @@ For example, `store` imports `watches`, whose code calls back into the store. Im
 there would be a cycle, so it uses `Database` in its annotations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 

@@ -8,8 +8,6 @@ So the leader, which has the class, records the kind in the catalog (`agreement.
 before 10 have no such record.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

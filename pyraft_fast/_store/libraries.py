@@ -4,8 +4,6 @@ Any node may have to run a function, so libraries are replicated and stored in s
 only the registry of their source and names; `_commands.lua` runs them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final, NamedTuple

@@ -10,8 +10,6 @@ A repair cannot wait for an operator, since the nodes that differ take no comman
 its snapshot. So it uses `with_texts`, which keeps what a person needs to restore the values.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._native._keyspace import storable_with_enums

@@ -19,8 +19,6 @@ A full check (`full_checks`) comes some time after handlers have used a value. I
 only the handlers that may have caused a difference.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias

@@ -11,8 +11,6 @@ applied one command at a time (`computed`). A call's *position* is its place amo
 commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final, TypeAlias
 

@@ -13,8 +13,6 @@ Seeding `random.Random` takes microseconds, longer than most commands run, so we
 `_rng.Generator`. Its numbers can be predicted from earlier ones. Do not use it for secrets.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 from typing import Any, Final

@@ -17,8 +17,6 @@ Such pages depend on how far one node has got. A script that every node runs nee
 pages instead, for which the index is completed first.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Hashable, Sequence
 from typing import Any, Final, Protocol

@@ -6,8 +6,6 @@ replicated and stored in snapshots.
 The cache also holds two notes about the log entry in which scripts are running.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import OrderedDict
 

@@ -8,8 +8,6 @@ An endless loop of RPUSH leaves a long list, which would earn its next call a fa
 we record the extra steps that a script had when it was stopped, and give it no more than those.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._store.interfaces import Database, NamedDatabases

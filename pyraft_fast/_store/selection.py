@@ -4,8 +4,6 @@ A built-in command is a function of `(node, words)` that works on `node.store`, 
 To run it in another database, we pass it a proxy of the node with another `store`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -28,8 +28,6 @@ For a snapshot, `dump_items` lists the state. To load one, call `clear` and then
 each item; `Databases.load` says which store gets the following items.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence, Sized
 from functools import partial

@@ -17,8 +17,6 @@ changes, for digests. Here a group is a consumer group, and an entry's words are
 values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from itertools import chain
 from typing import Any, Final, TypeVar

@@ -8,8 +8,6 @@ No worker has the offset 1, because that port is for the other nodes. So no clie
 entry. pyraft's API calls the whole number `worker_offset`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._base.limits import DATABASES_MAX

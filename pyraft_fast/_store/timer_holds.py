@@ -4,8 +4,6 @@ An operator can keep one timer or all of them from running, with RAFT.TIMER HOLD
 keys in a named store, and so are replicated.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from datetime import timedelta

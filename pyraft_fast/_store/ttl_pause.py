@@ -21,8 +21,6 @@ next entry without commands. Every new leader, rebooted or not, proposes one onc
 A slow write holds up renewals too. While it runs, the leader gives that time back with EXTEND.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:

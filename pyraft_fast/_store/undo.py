@@ -20,8 +20,6 @@ its assignment had raised the error.
 `ValueChecker.refuse` calls `undo` after the handler has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ module walks it again, to tell the handler's author about the *fault*:
     key 'ticket': a value of type set cannot be stored, at ['tags']; store None, bool, ...
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from typing import Any, Final, TypeAlias

@@ -30,8 +30,6 @@ snapshot unchanged. `snapshot_fault` objects only if writing a snapshot would fa
 fails just the strict test is undone if possible, and is otherwise tolerated without an error.
 """
 
-from __future__ import annotations
-
 import operator
 import traceback
 from collections.abc import Callable

@@ -19,8 +19,6 @@ and `is_intact` for an EXEC. Breaking a watch means dropping it with `end`.
 Each database has its own watches. A watch that spans several must be intact in all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, Final, NamedTuple
 

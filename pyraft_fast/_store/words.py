@@ -7,8 +7,6 @@ calls may also pass ints and floats, which are used as they are.
 Error messages match Redis 7.0. This module knows nothing about nodes or keys.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final

@@ -4,8 +4,6 @@ It reports what the files hold and what may be lost, and asks for confirmation: 
 the node's id typed at a terminal. `_consensus.log.rescue` does the actual work.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """`pyraft-fast versions`: where a cluster stands, and what a program would do to it."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

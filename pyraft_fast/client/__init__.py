@@ -48,8 +48,6 @@ Invariants
 - A forked child never uses its parent's connections or sessions.
 """
 
-from __future__ import annotations
-
 from pyraft_fast.client._coroutines import AsyncClient
 from pyraft_fast.client._threads import Client
 

@@ -7,8 +7,6 @@
 and other punctuation, but `%` must be written as `%25`. Error messages never quote any part of it.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Iterable

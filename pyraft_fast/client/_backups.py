@@ -8,8 +8,6 @@ polls for it, and then reads it in pieces:
                               while the node is still writing
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The constructor of both clients, and a way to keep several clients on the same cluster."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from typing import TypeVar

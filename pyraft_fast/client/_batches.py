@@ -4,8 +4,6 @@
 commands together and without sessions, and then sends those again that may not have run.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any, Final

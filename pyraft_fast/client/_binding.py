@@ -23,8 +23,6 @@ follow those when most of their addresses lead there, unless their own cluster s
 Nothing here does I/O. `_census` asks the nodes, and passes in their answers as a `Census`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias

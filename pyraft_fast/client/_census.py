@@ -7,8 +7,6 @@ the identity of their node. The rules in `_binding` then decide from the answers
 Everything here blocks, so the asyncio client calls it in a thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import threading

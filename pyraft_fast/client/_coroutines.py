@@ -17,8 +17,6 @@ also set the rules for ending an attempt.
 In this module, a variable named `call` is the future of any command, not only of a machine's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

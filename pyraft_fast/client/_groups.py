@@ -5,8 +5,6 @@ client caches that map. A stale map only costs time: the wrong group answers MOV
 of the right one, and the client corrects its map and tries again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

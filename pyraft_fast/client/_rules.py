@@ -24,8 +24,6 @@ write keeps its session and number, because the cluster moves those along with t
 Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable, Sequence
 from copy import copy

@@ -1,7 +1,5 @@
 """A blocking connection that sends bytes and parses replies. It knows nothing about commands."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

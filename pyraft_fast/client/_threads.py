@@ -11,8 +11,6 @@ other way, we close the connection, or the next command could get the late reply
 `ClusterOperation`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -16,8 +16,6 @@ The proxy has already turned objects such as dataclasses and times into dicts, l
 we see only those.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -28,8 +28,6 @@ A buffered change has the item's `view`, its `name`, and its new `stored` value,
 gone. `entry` is the log index, and `place` counts the changes in that entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

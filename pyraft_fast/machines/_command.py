@@ -14,8 +14,6 @@ A read goes from its handler to the switch. A caller's write uses only the handl
 The handler of a write is itself called only by code that takes it from the handler table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final

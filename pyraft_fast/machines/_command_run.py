@@ -5,8 +5,6 @@ decided here, above all how little work each argument needs. A write's arguments
 its caller's node (`_preparation`), and need only be decoded. A read's must be validated too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -6,8 +6,6 @@ its own, such as "orders.items". We put a view of each store into the instance, 
 their own instance and views, over the same stores.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

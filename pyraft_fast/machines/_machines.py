@@ -18,8 +18,6 @@ The node calls `add` before it starts. Afterwards, `submit_pinned` sends the pro
 `reading` lets other code look at a machine's state. Throughout, `kind` is a machine's class.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -7,8 +7,6 @@ During a rollout, a caller may have a newer class than the one in charge, and se
 knows. Such a call is not malformed, so it gets TryAgain, and will work after the migration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import chain, repeat
 from types import SimpleNamespace

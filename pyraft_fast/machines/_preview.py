@@ -11,8 +11,6 @@ A *section* is one of the machine's dicts, or all of its other fields together. 
 Names that begin with "@" are our own bookkeeping, and are left out.
 """
 
-from __future__ import annotations
-
 import json
 from itertools import islice
 from typing import Any, Final

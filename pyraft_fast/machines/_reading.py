@@ -4,8 +4,6 @@ The function, `look`, is written for the program's newest class. During a rollou
 still belong to an earlier version, which it would misread. It must then be refused, or wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

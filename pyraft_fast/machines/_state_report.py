@@ -10,8 +10,6 @@ The command is declared in `_commands.admin.raft_control`, because ACL rules may
 node that has no machines.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice

@@ -5,8 +5,6 @@ server keeps the call until an item that it has read changes. We then try the ca
 without storing anything, and have it run again only if it could finish now.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ They use it to declare that a function is deterministic. A machine's write need 
 the leader runs it, and the log carries its changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeVar
 

@@ -1,7 +1,5 @@
 """Answers that are encoded already. Whoever passes one on leaves its bytes as they are."""
 
-from __future__ import annotations
-
 from pyraft_fast.errors import RaftException
 
 

@@ -5,8 +5,6 @@ A connection asks for this with `CLIENT SETINFO ERRORS DETAILED`. It then gets s
 plain values, and reading them imports nothing. Enums and records go through an `ObjectCodec`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import linecache
 import sys

@@ -5,8 +5,6 @@ program, so the receiver looks for that class among those that it has imported. 
 and fills in a plain object's attributes without calling its constructor.
 """
 
-from __future__ import annotations
-
 import contextlib
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal

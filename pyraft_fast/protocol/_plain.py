@@ -3,8 +3,6 @@
 Arguments and answers travel in this form, through the log and between processes.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

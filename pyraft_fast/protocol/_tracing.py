@@ -4,8 +4,6 @@ The trace travels in the `MachineCall`, and next to a batch on its way to the le
 logged. We do not import OpenTelemetry: a program that has not, has no traces.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The stored text of a time with its zone and its `fold`, which ISO 8601 alone would lose."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, tzinfo
 from typing import Final

@@ -5,8 +5,6 @@ timeout. Subclasses define the format in `encode` and `decode`, named as in pyra
 connection has ended, `connected()` is false and every read and write returns None.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import time

@@ -5,8 +5,6 @@ directions are always open, so server pushes get through. If one side stops send
 the end of the stream and can still reply.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

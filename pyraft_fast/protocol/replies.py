@@ -5,8 +5,6 @@ snapshots store the plain base type. See
 https://redis.io/docs/latest/develop/reference/protocol-spec/
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ type byte is an inline request with Redis' quoting. Bulk strings are decoded to 
 surrogateescape).
 """
 
-from __future__ import annotations
-
 import socket
 from collections import deque
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks that several ready-made machines share."""
 
-from __future__ import annotations
-
 from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine

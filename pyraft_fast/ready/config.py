@@ -16,8 +16,6 @@ stays, with the value None, because a watcher may ask about it at any later time
     newer(1)                                      News(3, {"b": "y", "a": None})
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -15,8 +15,6 @@ A denied request changes nothing. While nearly all requests are denied, `idle=Tr
 caller's node answer those without a log entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -15,8 +15,6 @@ Others would then wait for a lock that nobody uses. So we *withdraw*, which rele
 makes the cluster refuse a late `take`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

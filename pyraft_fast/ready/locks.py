@@ -8,8 +8,6 @@ block of code.
 A lock also works as a leader election: `holder` returns the current leader or waits for the next.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -32,8 +32,6 @@ The number of an attempt identifies its lease. If the worker of attempt 1 was on
 `done` after attempt 2 has begun, it is refused.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Generic, TypeVar

@@ -34,8 +34,6 @@ another for 09:00 while a worker has it. That worker's `done` would complete the
 nobody has started. So `_plan` makes the new one due a microsecond later.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect
 from collections.abc import Iterable

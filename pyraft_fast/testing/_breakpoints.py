@@ -4,8 +4,6 @@ One command runs on three nodes and in two replays. A `breakpoint()` in its hand
 each of them, and fail in the twin process, which has no terminal.
 """
 
-from __future__ import annotations
-
 import contextlib
 import pdb
 import sys

@@ -10,8 +10,6 @@ callback to return. So `on_candidate` finds its node a candidate. If it makes a 
 timeline, and the election ends meanwhile, as it would on real nodes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import Counter, deque

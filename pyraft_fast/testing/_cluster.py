@@ -20,8 +20,6 @@ of which take steps.
 `__tracebackhide__` tells pytest to leave a function out of the tracebacks that it prints.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -5,8 +5,6 @@ as passed, and report a separate error. So the fixture leaves its cluster in the
 hook around the test function compares it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator, Iterator
 from typing import Any, Final

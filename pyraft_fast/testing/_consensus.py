@@ -14,8 +14,6 @@ A batch with calls to machines first goes to the leader as a `BatchToExecute`. T
 runs the calls, and passes their results on to the log as an `ExecutedBatch`.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ All tests in a process share one twin. It starts on first use, imports the progr
 name, and exits with this process.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import os

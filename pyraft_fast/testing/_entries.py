@@ -5,8 +5,6 @@ not shorten it, because it is replayed after the test. Only `Cluster.upgrade` be
 top of a snapshot, since the old entries belong to the old program.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._native import _entry

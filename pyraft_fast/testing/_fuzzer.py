@@ -6,8 +6,6 @@ signatures. `fuzz` runs each sequence on a new cluster. If one fails, hypothesis
 print the result as a test that the user can paste.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable
 from functools import partial

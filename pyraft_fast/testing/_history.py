@@ -8,8 +8,6 @@ All replicas apply the same commands in the same order, so a running number iden
 Comparing after each command, and not just the final data, lets us name the handler at fault.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, NamedTuple
 

@@ -9,8 +9,6 @@ This works only for a file that we run ourselves. Python discards a module whose
 fails, so if such a module starts a node, we ask the user for a main guard.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import importlib.util

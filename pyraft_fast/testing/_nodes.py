@@ -8,8 +8,6 @@ its bound methods. Patching one name would miss those. So `stand_in` changes the
 swaps its class and attributes for those of a simulated node, until the test ends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 

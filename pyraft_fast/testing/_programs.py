@@ -11,8 +11,6 @@ arguments]. A decorated handler has ordinary parameters, so `adapted` wraps it i
 that takes words. `declared(adapter).adapts` is the original, and is None for other functions.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
 from functools import cache

@@ -4,8 +4,6 @@ This reveals a handler that depends on something that has changed since its firs
 global variable. It is used both in the test's process and in the twin.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

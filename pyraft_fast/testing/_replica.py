@@ -19,8 +19,6 @@ The life of a replica
 4. For a restart, the cluster calls `abort`, builds a new replica, and stores it in `successor`.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

@@ -11,8 +11,6 @@ protocol, RESP, can carry. `as_received` and `warn_if_unsendable` keep a test fr
 answer that no client would get.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -9,8 +9,6 @@ For example:
 The order of new keys is compared too, because later commands can see it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

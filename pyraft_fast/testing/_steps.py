@@ -8,8 +8,6 @@ failing sequence prints as a test that the user can paste:
         cluster.restart()
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 from enum import Enum

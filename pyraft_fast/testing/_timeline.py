@@ -9,8 +9,6 @@ never tell that a wait is hopeless because no timer is left. So polls have a hea
 which `next_timer` ignores, and they fire only after a call of `poll`.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math

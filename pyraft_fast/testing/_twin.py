@@ -10,8 +10,6 @@ Requests and answers are msgpack, on two pipes whose descriptors are our argumen
     answer    blocks of results, END; or FAILED and the text of an error
 """
 
-from __future__ import annotations
-
 import os
 import random
 import sys

@@ -6,8 +6,6 @@ type has only a few values here, and commands meet on the same keys. Containers 
 left to hypothesis' own `from_type`.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import types
 from collections.abc import Mapping, Sequence

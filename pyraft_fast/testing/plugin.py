@@ -4,8 +4,6 @@ pytest loads it for every test suite in an environment that has this package. It
 nothing of ours and registers no hooks until a test asks for the fixture.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -6,8 +6,6 @@ takes care of the log, read consistency and timeouts. If the node's own port req
 does this one, whatever protocol the worker speaks.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -3,8 +3,6 @@
 Connection commands such as HELLO, AUTH and CLIENT are in `_server`.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The worker with Redis' data types and scripts."""
 
-from __future__ import annotations
-
 from pyraft_fast._commands.data import data_commands
 from pyraft_fast._commands.lua import interface as scripting
 from pyraft_fast.worker.worker import RespProtocol, Worker

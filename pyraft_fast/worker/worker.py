@@ -5,8 +5,6 @@ its own address, using threads. It speaks RESP, or any protocol whose object has
 (see _listener.py).
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterable, Mapping

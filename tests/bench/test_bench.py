@@ -1,7 +1,5 @@
 """`pyraft-fast bench` as users run it, with very short runs."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

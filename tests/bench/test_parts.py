@@ -1,7 +1,5 @@
 """The benchmark's generator, arithmetic and flags. No node is started here."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Drives a headless Chromium through its DevTools protocol, over a pair of pipes."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

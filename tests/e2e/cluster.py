@@ -4,8 +4,6 @@ This module knows nothing of a node's internals: it starts programs, talks RESP 
 INFO. When the test is over, it stops every process that it started, by pid.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

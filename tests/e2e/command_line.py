@@ -1,7 +1,5 @@
 """Runs `pyraft-fast dev` and the other commands of the command line."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Single commands to a real node, each on a connection of its own."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import redis

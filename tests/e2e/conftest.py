@@ -1,7 +1,5 @@
 """Fixtures for tests that start real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

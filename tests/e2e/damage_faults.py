@@ -1,7 +1,5 @@
 """Faults that corrupt a stopped node's files. It must notice, and the cluster must carry on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

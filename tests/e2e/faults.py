@@ -1,7 +1,5 @@
 """Faults for real processes under client load. Each is a function of type `scene.Fault`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

@@ -4,8 +4,6 @@ There are no controllers and no kubelet, so objects are validated and stored, bu
 `local_pods` does that. Helm gets its own home and kubeconfig, and never sees the user's clusters.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

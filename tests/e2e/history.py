@@ -9,8 +9,6 @@ Keys: `r...` are registers (set, get; every value is written once), `c...` are c
 Most writes to locks change nothing.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading

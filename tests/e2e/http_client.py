@@ -1,7 +1,5 @@
 """Requests to a node's status port."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 

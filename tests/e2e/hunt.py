@@ -5,8 +5,6 @@ first anomaly it stops, keeps the folder with all logs and snapshots, and prints
 table shows the longest time without an acknowledged write for each kind of fault.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

@@ -1,7 +1,5 @@
 """All kinds of fault, for code that picks among them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.e2e.damage_faults import DAMAGES

@@ -13,8 +13,6 @@ connection must take effect in the order they were sent.
 This module knows nothing of nodes or sockets; the states are plain strings.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

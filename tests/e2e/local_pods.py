@@ -5,8 +5,6 @@ volume is a folder, and each pod has its own ports on 127.0.0.1. So this needs n
 neither DNS (see `pods`) nor a container's permissions.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

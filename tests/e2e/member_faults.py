@@ -1,7 +1,5 @@
 """Faults that add and remove members under load, or restart the whole cluster cleanly."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from typing import Final

@@ -6,8 +6,6 @@ go nowhere. Connections hang and the kernel retransmits. Whatever it still holds
 the route reopens. Needs `ip`, but no packet filter.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

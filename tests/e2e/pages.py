@@ -1,7 +1,5 @@
 """A real cluster of a small shop in which every node has a status page, and load for it."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

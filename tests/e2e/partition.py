@@ -13,8 +13,6 @@ nodes that have no link yet do not identify the caller. They are cut off from a 
 nodes are.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import itertools

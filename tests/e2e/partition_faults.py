@@ -4,8 +4,6 @@ The majority side must keep serving. The other side must refuse commands promptl
 error. Every reply goes into the history that is checked at the end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

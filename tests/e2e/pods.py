@@ -4,8 +4,6 @@ Each pod has its own network namespace, and gets a new address whenever it is re
 name server resolves their names, as the one in Kubernetes does. Needs only root and `ip`.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

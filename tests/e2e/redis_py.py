@@ -1,7 +1,5 @@
 """The versions of redis-py that are tested, and where they are installed."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A redis-server with sample data, for tests of import and export."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 For tests, only the modules of `ext` are built, and the rest runs from source.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

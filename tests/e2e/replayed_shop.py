@@ -1,7 +1,5 @@
 """A small program and the files that it leaves, for tests of `pyraft-fast replay`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A cluster whose network can be cut, and whose nodes have disks and clocks that misbehave."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.e2e.cluster import Cluster, Node

@@ -4,8 +4,6 @@ A fault is a function that takes the scene, disrupts the cluster and heals it ag
 all nodes are running and connected. The checks run at the end of the round.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Workers for tests of a shared node: processes of one server, which run what a test sends them."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import logging

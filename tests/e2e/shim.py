@@ -3,8 +3,6 @@
 The test and both of the node's processes share the settings in a small memory-mapped file.
 """
 
-from __future__ import annotations
-
 import functools
 import mmap
 import os

@@ -1,7 +1,5 @@
 """Faults for failing disks, slow disks and clock jumps."""
 
-from __future__ import annotations
-
 import errno
 import time
 from typing import Final

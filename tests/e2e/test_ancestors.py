@@ -1,7 +1,5 @@
 """A restored node stays out of running clusters, and clients of its ancestors can follow it."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Data are deleted under load, and come back from a node's folder and from an archive."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """`backup` and `restore` never put a bad copy in the place of good data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

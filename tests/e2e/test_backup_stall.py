@@ -1,7 +1,5 @@
 """A backup exists on one node only, so its download must not fail over."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

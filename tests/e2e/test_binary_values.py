@@ -1,7 +1,5 @@
 """Long values that are not ASCII, on each way through real nodes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

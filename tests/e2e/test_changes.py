@@ -1,7 +1,5 @@
 """Clients of three nodes are notified of changes that are made through other nodes."""
 
-from __future__ import annotations
-
 import threading
 
 import redis

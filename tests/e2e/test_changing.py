@@ -1,7 +1,5 @@
 """A wallet lives through releases that change its models."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

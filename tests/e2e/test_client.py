@@ -1,7 +1,5 @@
 """Each client write takes effect once, while three nodes die, stall and restart."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

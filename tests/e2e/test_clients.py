@@ -1,7 +1,5 @@
 """Stock clients in the versions that people use: redis-py 3.4.1, 5, 7 and 8, and redis-cli."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty

@@ -1,7 +1,5 @@
 """A turn of the serving process for a lone SET or GET runs no interpreted code."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

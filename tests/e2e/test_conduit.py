@@ -1,7 +1,5 @@
 """The blog example changes its data under traffic."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

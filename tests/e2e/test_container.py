@@ -1,7 +1,5 @@
 """Builds the image with podman and runs it. Needs podman and a local copy of the base image."""
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 No container runs. Where it matters, a test gives each pod the status that a kubelet would.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

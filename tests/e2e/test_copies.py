@@ -1,7 +1,5 @@
 """Outdated files, cloned nodes and swapped folders are all reported, and harm no other node."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

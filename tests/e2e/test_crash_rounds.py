@@ -4,8 +4,6 @@ Every acknowledged write must be there on every node, and their data must be ide
 4 rounds; `make crash ROUNDS=200` runs the long form with the same code.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import threading

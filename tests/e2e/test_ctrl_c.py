@@ -1,7 +1,5 @@
 """Ctrl-C while a program waits in `node.join()`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

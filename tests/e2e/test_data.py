@@ -1,7 +1,5 @@
 """Moving data in and out of clusters: runs the documented commands and checks their promises."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -3,8 +3,6 @@
 test_hosts.py takes that process through reloads, kills and recycled workers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

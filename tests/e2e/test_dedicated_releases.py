@@ -1,7 +1,5 @@
 """A dedicated node has the release of the workers that serve, through stops and failed reloads."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """A reload of gunicorn gives a dedicated node the workers' code and settings, without an outage."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ command, and every release uses the tests' own Python. The commands that install
 the user or need Docker are not run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import os

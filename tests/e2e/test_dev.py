@@ -1,7 +1,5 @@
 """The first minutes: `pyraft-fast dev`, `status` and `state`, and the status page in a browser."""
 
-from __future__ import annotations
-
 import base64
 import re
 import signal

@@ -1,7 +1,5 @@
 """The divergence guard on real nodes: handlers that are not deterministic, and ones that are."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

@@ -1,7 +1,5 @@
 """A node joins over a long, narrow link, while the cluster takes writes and backups."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """With `--drill`, a program runs on production's data and does none of production's work."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node inside a program: `with` and `async with` always start and stop it cleanly."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The manual's recipe removes a deleted item from all files of a cluster that keeps serving."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Every example runs on three nodes, does its work, and survives when the leader is killed."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import os

@@ -1,7 +1,5 @@
 """If its node has to stop, a program exits with a status and a reason, however it was started."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`redis-cli --rdb` gets a file that Redis loads."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ This is the short form of `python -m tests.e2e.hunt`, which picks random faults 
 you ask.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

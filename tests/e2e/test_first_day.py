@@ -1,7 +1,5 @@
 """What a new user or program may do to a node, and the messages that they get."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -1,7 +1,5 @@
 """The change feed is the same on three real nodes, even when one of them is killed."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Iterator

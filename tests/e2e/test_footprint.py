@@ -1,7 +1,5 @@
 """A real node counts its data against maxmemory, reports them, and returns what they free."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What programs written for pyraft do, beyond its manual."""
 
-from __future__ import annotations
-
 import argparse
 import copy
 import json

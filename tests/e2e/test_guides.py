@@ -1,7 +1,5 @@
 """The guides work from top to bottom, as a reader follows them, and print what they show."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """`versions --program` foresees what a rollout does to a handler, and its advice works."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

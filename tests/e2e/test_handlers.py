@@ -1,7 +1,5 @@
 """Custom commands on three real nodes behave as docs/handlers.md and pyraft promise."""
 
-from __future__ import annotations
-
 import json
 import math
 import socket

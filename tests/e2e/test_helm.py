@@ -1,7 +1,5 @@
 """The chart in examples/helm: its manifests, its refusals, and the life of its clusters."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

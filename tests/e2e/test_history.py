@@ -1,7 +1,5 @@
 """A mistake can be undone from a node's folder, whatever snapshots were taken after it."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

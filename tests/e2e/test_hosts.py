@@ -1,7 +1,5 @@
 """One untidy application behaves the same under every host, through all that happens to one."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

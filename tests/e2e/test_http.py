@@ -1,7 +1,5 @@
 """`--http` on real nodes: probe results, access control, and that idle connections do no harm."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

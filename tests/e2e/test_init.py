@@ -1,7 +1,5 @@
 """As PID 1, the command reaps orphans, passes signals on, and exits with the node's status."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

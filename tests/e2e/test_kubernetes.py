@@ -1,7 +1,5 @@
 """Validates the manifests in examples/kubernetes, and runs them on simulated pods that move."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

@@ -1,7 +1,5 @@
 """Migrations that do not fit into one log entry, on a node in the test's process."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from uuid import UUID, uuid4

@@ -3,8 +3,6 @@
 All nodes record when their tasks run in one shared file, using this machine's clock.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """Signals to a leader, and values and snapshots that pass through real pipes and files."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """A program that sets up logging gets each line of its node once, in its own format."""
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Typed machines on three real nodes, called by Redis clients and by the program itself."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator

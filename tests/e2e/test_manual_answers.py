@@ -1,7 +1,5 @@
 """Short recipes from the manual do what their pages say."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from pathlib import Path

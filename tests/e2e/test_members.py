@@ -1,7 +1,5 @@
 """Node flags and addresses, and the blocking calls that add and remove a member."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

@@ -1,7 +1,5 @@
 """Three nodes with little memory stay below their limit and hold the same keys."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """RaftNode as a Python program uses it, in the program's own process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Starting, stopping and killing one node, as a user at a terminal would."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The exit status of a misplaced observer, and an observer beside a released version."""
 
-from __future__ import annotations
-
 from tests.e2e.cluster import Node
 
 

@@ -1,7 +1,5 @@
 """The outbox recipe in docs/background.md, with a leader that dies at the worst moment."""
 
-from __future__ import annotations
-
 import re
 from itertools import groupby
 from pathlib import Path

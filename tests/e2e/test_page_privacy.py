@@ -1,7 +1,5 @@
 """Marked data provoke each warning that a program can cause. No open route may show a mark."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from pathlib import Path

@@ -3,8 +3,6 @@
 The tests stop real nodes in every way, under load. Other events are in tests/sim/scenarios/.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

@@ -1,7 +1,5 @@
 """The release before is upgraded node by node, and older ones all at once."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

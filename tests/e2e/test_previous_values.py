@@ -1,7 +1,5 @@
 """Values that release 0.8 left to pydantic survive an upgrade, and the way back."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An operator's commands work together, and under cron and systemd."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

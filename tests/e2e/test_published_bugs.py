@@ -5,8 +5,6 @@ elections and membership are in tests/unit/raft/test_published_bugs.py, and thos
 ports are in tests/sim/scenarios/.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

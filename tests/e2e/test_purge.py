@@ -1,7 +1,5 @@
 """`pyraft-fast purge` reaches every member, and names those that it does not."""
 
-from __future__ import annotations
-
 import io
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`RAFT X` and `RAFT.X` are one command, for every sender and for permissions."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Read levels with a real client, and leases on real clocks. Scenarios test the rest."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

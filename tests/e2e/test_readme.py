@@ -1,7 +1,5 @@
 """The README's examples run as they stand, on free ports, and print what it shows."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """After a majority is lost for good, `pyraft-fast recover` runs on the last node's files."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

@@ -1,7 +1,5 @@
 """redis-benchmark completes without an error, against the leader and a follower."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

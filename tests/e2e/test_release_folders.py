@@ -1,7 +1,5 @@
 """A web server keeps its data when it is reloaded into another release folder."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Upgrades and downgrades between releases of one program, on real nodes."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

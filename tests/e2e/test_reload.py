@@ -1,7 +1,5 @@
 """Editing and debugging a program under `pyraft-fast dev`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

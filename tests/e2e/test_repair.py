@@ -1,7 +1,5 @@
 """Real nodes repair a difference, and the advice that they give works when it is followed."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

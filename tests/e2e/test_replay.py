@@ -1,7 +1,5 @@
 """`pyraft-fast replay` on real nodes' files shows what a changed program would do differently."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """`pyraft-fast replay` on the log of a real node whose program has machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

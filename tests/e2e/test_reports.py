@@ -1,7 +1,5 @@
 """Snapshots in the caller's process, and the tools that show a machine."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import gzip

@@ -1,7 +1,5 @@
 """Restoring a backup takes one flag, on any node and in any order. The flag may stay in place."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path

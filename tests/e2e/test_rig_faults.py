@@ -3,8 +3,6 @@
 Like `test_faults`, but for faults that need a Rig. The clients' history must be linearizable.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Rolling restarts can trust /readyz, and so can RAFT SHUTDOWN and a leader that hands over."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading

@@ -1,7 +1,5 @@
 """Access control on three nodes: secrets, certificates, strangers, and rotation while serving."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

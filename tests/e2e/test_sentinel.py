@@ -1,7 +1,5 @@
 """Sentinel clients find the leader, and find its successor when it is killed under writes."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

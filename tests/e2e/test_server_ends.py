@@ -1,7 +1,5 @@
 """A web server ends when a command or a failure stops its node, and nothing else does."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

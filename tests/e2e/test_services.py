@@ -1,7 +1,5 @@
 """What a program needs for a port of its own: services, users, and internal and ordered calls."""
 
-from __future__ import annotations
-
 import socket
 import urllib.request
 from collections.abc import Iterator

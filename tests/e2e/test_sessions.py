@@ -1,7 +1,5 @@
 """The console sessions that pyraft's README shows, replayed against real nodes."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable

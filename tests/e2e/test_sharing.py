@@ -1,7 +1,5 @@
 """The workers of one server share a node. The test's own process is one of them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A node whose files are on a small volume frees space in time."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Snapshots in programs whose threads get in the way."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

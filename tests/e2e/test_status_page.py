@@ -3,8 +3,6 @@
 The tests leave screenshots in build/screenshots, for a person to look at.
 """
 
-from __future__ import annotations
-
 import gc
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Generated values have the same stored bytes, names, schemas and replies as in release 0.5."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Leader tasks on one node: how they start, fail, return and end."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -1,7 +1,5 @@
 """Tests of the fault injectors themselves: the network proxy and the disk and clock shim."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import subprocess

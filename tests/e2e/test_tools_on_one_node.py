@@ -1,7 +1,5 @@
 """One pass through the status port and the data tools, against a node in the test's process."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """docs/tutorial.md shows the files of examples/tutorial, and its commands print what it says."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """An exception without a caller is logged as an error, with its traceback and its command."""
 
-from __future__ import annotations
-
 import logging
 import traceback
 

@@ -1,7 +1,5 @@
 """Rolling upgrades and downgrades under load stop no node and change no acknowledged write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Other programs remove, compress or replace a node's files, while it runs or is stopped."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

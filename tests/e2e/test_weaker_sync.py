@@ -1,7 +1,5 @@
 """A majority loses power at once, and with it writes that a weaker --fsync had not yet synced."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

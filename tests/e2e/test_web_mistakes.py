@@ -1,7 +1,5 @@
 """A web application that does not start or configure its node is told how to, and that works."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

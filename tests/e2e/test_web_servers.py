@@ -1,7 +1,5 @@
 """The example projects under the servers that people use."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

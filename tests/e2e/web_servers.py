@@ -1,7 +1,5 @@
 """A web server with a node inside, as a process."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

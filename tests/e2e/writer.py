@@ -1,7 +1,5 @@
 """A client that keeps writing while nodes are upgraded."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """The command line of a fuzzer that checks one input at a time."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from random import Random

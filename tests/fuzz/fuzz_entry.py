@@ -7,8 +7,6 @@ one byte too many kills the process. The seed decides everything. A difference i
 input, and the exit status is 1.
 """
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import sys

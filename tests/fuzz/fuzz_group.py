@@ -5,8 +5,6 @@ records, numbers and votes are invalid. The seed decides everything. The exit st
 differ.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from random import Random

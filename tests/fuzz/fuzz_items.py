@@ -4,8 +4,6 @@ Most items can be encoded, and some are slightly invalid. Chunks are small enoug
 boundary case. The seed decides everything. The exit status is 1 if they differ.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,6 @@
 The seed decides everything. The exit status is 1 if they differ.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from random import Random

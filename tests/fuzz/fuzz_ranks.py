@@ -4,8 +4,6 @@ Lists have up to a few thousand entries, with few or many scores. Changes come i
 and join runs. The seed decides everything. The exit status is 1 if they differ.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from math import inf

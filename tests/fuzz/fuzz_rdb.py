@@ -4,8 +4,6 @@ Run it with python -m tests.fuzz.fuzz_rdb --count N. The seed decides everything
 1 if a check fails.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from random import Random

@@ -8,8 +8,6 @@ output must match the twin's too, and hiredis must read one reply from it. The s
 everything. A difference is printed with its input, and the exit status is 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import deque

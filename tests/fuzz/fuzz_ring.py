@@ -8,8 +8,6 @@ of the shared memory. The only error allowed is InvariantError, and no view may 
 ring. The seed decides everything. The exit status is 1 if a check fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -6,8 +6,6 @@ Each input is a stream of frames, most of them damaged, that is read in random p
 decides everything. A difference is printed with its input, and the exit status is 1.
 """
 
-from __future__ import annotations
-
 import sys
 from random import Random
 

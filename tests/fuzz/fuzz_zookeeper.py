@@ -4,8 +4,6 @@ A request may be malformed or refused, and must then change nothing. No other ex
 and the znodes must always form a tree.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from random import Random

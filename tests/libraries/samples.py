@@ -1,7 +1,5 @@
 """Draws values of other people's pydantic models and typed dicts from a seed."""
 
-from __future__ import annotations
-
 import random
 import types
 import typing

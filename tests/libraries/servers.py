@@ -1,7 +1,5 @@
 """What the tests of libraries share: Valkey, and the folder that `tools/libraries.sh` fills."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

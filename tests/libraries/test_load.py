@@ -3,8 +3,6 @@
 Commands then share log entries, which no test with one client can show.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """No class of six public packages changes in silence: as state, as an argument or as an answer."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 import random

@@ -1,7 +1,5 @@
 """The libraries' own test suites have the same outcomes through a follower as on Valkey."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tarfile

@@ -1,7 +1,5 @@
 """Real job workers live through a rolling restart, as they do through a restart of Valkey."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

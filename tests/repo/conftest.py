@@ -1,7 +1,5 @@
 """Setup for the tests of the repository."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

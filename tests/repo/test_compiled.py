@@ -1,7 +1,5 @@
 """The compiled modules are current, avoid the compilers' pitfalls, and act like their sources."""
 
-from __future__ import annotations
-
 import ast
 import configparser
 import os

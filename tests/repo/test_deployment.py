@@ -1,7 +1,5 @@
 """The files for systemd, Compose, Kubernetes and Helm start nodes with consistent settings."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

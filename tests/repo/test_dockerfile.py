@@ -3,8 +3,6 @@
 No container engine is needed.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import shlex

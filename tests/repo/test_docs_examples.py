@@ -1,7 +1,5 @@
 """Every Python example in the manual is valid syntax, including those that no test runs."""
 
-from __future__ import annotations
-
 import ast
 import re
 import runpy

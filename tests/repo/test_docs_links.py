@@ -1,7 +1,5 @@
 """Every relative link, anchor and source path in the Markdown files must exist."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from pathlib import Path

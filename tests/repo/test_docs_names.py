@@ -1,7 +1,5 @@
 """Lists of names in the manual must match the code."""
 
-from __future__ import annotations
-
 import re
 import runpy
 from importlib import import_module

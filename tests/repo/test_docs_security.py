@@ -1,7 +1,5 @@
 """The script in docs/security.md makes certificates that clients of any Python accept."""
 
-from __future__ import annotations
-
 import re
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """The tests themselves cope with whatever a host has installed, and CI skips none for that."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Before you add one, measure what it buys. Read this list when Python or pydantic has a new release.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The import rules: which package may import which."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess
@@ -141,7 +139,7 @@ with Node("1", sys.argv[1], folder=sys.argv[2]) as node:
 
 # The standard modules that the core may import. It must have no I/O, clock or randomness.
 CORE_STDLIB = {
-    "__future__", "bisect", "collections", "dataclasses", "enum", "heapq", "itertools",
+    "bisect", "collections", "dataclasses", "enum", "heapq", "itertools",
     "operator", "random", "typing",
 }  # fmt: skip
 
@@ -278,7 +276,7 @@ def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
 def test_the_rules_for_machine_writes_know_no_loop_or_clock(module: str) -> None:
     path = PACKAGE / "_server" / "machine_writes" / f"{module}.py"
     packages = {name.split(".")[0] for name, _ in imports(path)}
-    assert packages <= {"__future__", "collections", "math", "msgspec", "pyraft_fast", "typing"}
+    assert packages <= {"collections", "math", "msgspec", "pyraft_fast", "typing"}
     assert not {target for target, _ in arrows(path)} & {"_ipc.system", "_native._system"}
 
 

@@ -1,7 +1,5 @@
 """C code and the manual have the same bounds as Python code."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """What setup.py says without building anything, also on systems that it cannot build for."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -7,8 +7,6 @@ The check goes by the attribute's name, since it knows no types. The classes of 
 job, and may assign each other's attributes.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from functools import cache

@@ -3,8 +3,6 @@
 The object files come from the cache of the test environment.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

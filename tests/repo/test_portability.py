@@ -1,7 +1,5 @@
 """Calls that only Linux has stay in the platform layer, and the extensions need no glibc."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

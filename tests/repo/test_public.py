@@ -1,7 +1,5 @@
 """The layout shows what is public, and the paths of earlier releases still work."""
 
-from __future__ import annotations
-
 import importlib
 import re
 import subprocess

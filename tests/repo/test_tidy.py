@@ -1,7 +1,5 @@
 """The rules for the source that ruff cannot check."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

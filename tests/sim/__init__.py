@@ -32,8 +32,6 @@ can give a seed a different run.
 yourself, use `cluster.Cluster`, as the tests in `scenarios` do.
 """
 
-from __future__ import annotations
-
 from tests.sim.run import Report, Violation, simulate
 from tests.sim.shape import Options
 

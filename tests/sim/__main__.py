@@ -6,8 +6,6 @@ python -m tests.sim --seeds 100 --features timers,leases    with just these in e
 python -m tests.sim --seeds 100 --features ''               short runs that test the core
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import multiprocessing

@@ -1,7 +1,5 @@
 """Checks that a run's log can be archived, listed and restored, with the product's own tools."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

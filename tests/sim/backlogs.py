@@ -1,7 +1,5 @@
 """Scripts that need more than the base of their budget, beside other scripts."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

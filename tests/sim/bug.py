@@ -1,7 +1,5 @@
 """A deliberate bug: its name, what it breaks, and the edits that introduce it."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 

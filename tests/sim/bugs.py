@@ -11,8 +11,6 @@ without the bug. A plain Python exception does not count, unless a handler raise
 sees it. The exit status is 1 if a bug is not caught.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

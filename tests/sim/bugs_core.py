@@ -1,7 +1,5 @@
 """Bugs in the Raft core: elections, votes, replication, commit, reads and membership."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.sim.bug import Bug, bug

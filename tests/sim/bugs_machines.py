@@ -1,7 +1,5 @@
 """Bugs in computed writes and timers. Scenarios catch those without a number of seeds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.sim.bug import Bug, bug

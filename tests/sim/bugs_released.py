@@ -1,7 +1,5 @@
 """Faults of earlier releases, put back. Runs with random features must find them unaided."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

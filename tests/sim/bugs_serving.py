@@ -1,7 +1,5 @@
 """Bugs between consensus and clients: ring, sessions, reads, replies, time and randomness."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.sim.bug import SERVICE, Bug, bug

@@ -1,7 +1,5 @@
 """Bugs in storage: what is written, synced, renamed, deleted and trusted on recovery."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.sim.bug import Bug, bug

@@ -1,7 +1,5 @@
 """Bugs in blocking commands, pub/sub, WATCH and consumer groups."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.sim.bug import SERVICE, Bug, bug

@@ -5,8 +5,6 @@ the whole product: the output of each driver turn, the messages on the wire, the
 reopened log, and the entries that reach the state machine.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from bisect import bisect_right

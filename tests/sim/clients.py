@@ -1,7 +1,5 @@
 """A few clients that each send one command at a time to any node, and their recorded history."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import TYPE_CHECKING, Any
 

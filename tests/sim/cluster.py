@@ -11,8 +11,6 @@ every step. Time passes only while the test waits, as in `call`, `run` and `run_
 that needs a thread of its own: callbacks, leader tasks, services and the status page.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Coroutine, Generator, Iterator

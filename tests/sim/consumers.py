@@ -5,8 +5,6 @@ consumer, reaches others only through a claim, and is never delivered after its 
 the end, every entry has been delivered.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final, NamedTuple
 

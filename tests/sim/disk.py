@@ -7,8 +7,6 @@ before, during or after any operation (see `arm` and `crash_at`), and any operat
 The simulator's machines use this disk, and so do the tests of the storage code.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

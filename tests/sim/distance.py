@@ -4,8 +4,6 @@ It comes back behind a slow link and needs a snapshot, which takes time to write
 Meanwhile the writes go on, and the others keep taking snapshots.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 from random import Random

@@ -6,8 +6,6 @@ leaders change meanwhile. This comes last in a run. In all other runs, and until
 difference or a repair is a false alarm.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from random import Random

@@ -6,8 +6,6 @@ the function (tables, imports, methods) then runs the bug, and the product need 
 edit that no longer matches the source fails loudly, and the bug must then be rewritten.
 """
 
-from __future__ import annotations
-
 import builtins
 import contextlib
 import dis
@@ -74,8 +72,7 @@ def changed(name: str, edits: tuple[Edit, ...]) -> CodeType:
     lines = source.splitlines()
     while not lines[0].startswith(("def ", "async def ")):  # decorators, of any length
         del lines[0]
-    flags = annotations.compiler_flag  # the product's files have the same __future__ import
-    compiled = compile("\n".join(lines), f"<bug in {name}>", "exec", flags, dont_inherit=True)
+    compiled = compile("\n".join(lines), f"<bug in {name}>", "exec", dont_inherit=True)
     space = dict(function.__globals__)
     exec(compiled, space)
     code: CodeType = space[function.__name__].__code__

@@ -1,7 +1,5 @@
 """The features of which each seed draws about half, so that every two of them meet often."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import combinations
 from random import Random

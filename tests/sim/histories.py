@@ -3,8 +3,6 @@
 Runs last only seconds, so the durations are short too. All draws come from a generator of our own.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from random import Random

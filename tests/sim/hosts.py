@@ -1,7 +1,5 @@
 """A real `RaftNode` as the program of a simulated serving process."""
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING, Any
 

@@ -5,8 +5,6 @@ during the faults, and again on a healthy cluster where only planned events happ
 phase no command may end in doubt.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from random import Random

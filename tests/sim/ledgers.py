@@ -6,8 +6,6 @@ an odd program have a second release of the machine, with another parameter, and
 that is new, one that is renamed, and one that is widened.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from datetime import datetime

@@ -6,8 +6,6 @@ awaits. Replies to a client that has left are kept too, because the checks must 
 handed out.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine

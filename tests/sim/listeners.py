@@ -7,8 +7,6 @@ off at that time. A cluster's only member may deliver a message without the log,
 as taking effect between two entries.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MAX

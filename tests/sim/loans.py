@@ -1,7 +1,5 @@
 """Checks the rules of `_raft.loans` at single steps, against every holder's own clock."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyraft_fast._raft.messages import Message, MessageKind

@@ -1,7 +1,5 @@
 """Clients that log in at any node, while an operator keeps changing their password."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.sim.kinds import Client, Kind

@@ -7,8 +7,6 @@ its callbacks wait, and they run in order when it resumes. A dead process runs n
 A test of a single part drives one such loop itself (`HandLoop`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import heapq

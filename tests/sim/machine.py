@@ -5,8 +5,6 @@ product's `Process` and `Node`. They talk through a real ring and real pipe fram
 simulates the operating system's part: processes, pipes and wakeups.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections import deque

@@ -6,8 +6,6 @@ not step down. The network reports the progress, and the rules are checked when 
 its leader or steps down.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyraft_fast._raft.raft import Raft

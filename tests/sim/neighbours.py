@@ -4,8 +4,6 @@ Some run on copies of its disks, with new addresses and a list of each other. An
 cluster, at an address that a member has left. Their own logs are not checked.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from copy import copy

@@ -1,7 +1,5 @@
 """Injects random faults into a simulation, and heals them all at the end."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from random import Random

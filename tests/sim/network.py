@@ -8,8 +8,6 @@ end notices the cut on its own, and may not notice it at all. On a slow path, by
 piece, and the rest counts as unsent at the sender.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Its writes check their own rules, and note what is wrong in the state. So a faul
 even if nobody got the answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import dataclass

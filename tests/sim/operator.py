@@ -4,8 +4,6 @@ A voter may lose its promises (through an emptied folder or a flipped bit) only 
 still remembers theirs. No protocol survives more than that.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._raft.work import Role

@@ -4,8 +4,6 @@ The classes that the checks inspect are subclasses of the product's own. The ope
 patched: each process is given a simulated one (`system`).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Versions of a program with its own commands, for upgrading and rolling back nodes."""
 
-from __future__ import annotations
-
 import enum
 from decimal import Decimal
 from typing import Any

@@ -4,8 +4,6 @@ A probe writes through one node after another. If none has succeeded for a while
 asked for their INFO, as `pyraft-fast status` does.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from random import Random

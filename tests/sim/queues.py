@@ -8,8 +8,6 @@ Some clients wait alone for one element on a private key. No other client takes 
 wake-up leaves the client waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any, Final, NamedTuple

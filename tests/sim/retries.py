@@ -1,7 +1,5 @@
 """Programs that call a handler through `node.retrying`, each in the process of its node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Runs one seed: inject faults, heal them, then check that the cluster has recovered."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

@@ -1,7 +1,5 @@
 """A simulated cluster for tests that reach into its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Clients of a machine that is migrated twice, while its releases are rolled out and back."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

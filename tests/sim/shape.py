@@ -1,7 +1,5 @@
 """The parameters that a seed draws before the run: sizes, times and the severity of faults."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from random import Random

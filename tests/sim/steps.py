@@ -5,8 +5,6 @@ or three faults coincide, but a check at the step itself catches it within a few
 other nodes come from `Durable`, which knows what is on every disk.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER

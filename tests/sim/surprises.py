@@ -1,7 +1,5 @@
 """Raises an exception at a random call inside the product, as if memory had run out there."""
 
-from __future__ import annotations
-
 import errno
 import inspect
 import os

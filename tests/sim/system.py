@@ -1,7 +1,5 @@
 """The `System` of a simulated process: virtual clocks, disk and threads."""
 
-from __future__ import annotations
-
 import copy
 from collections import deque
 from collections.abc import Callable, Iterator

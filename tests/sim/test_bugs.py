@@ -3,8 +3,6 @@
 The others take longer; `python -m tests.sim.bugs` tries them all.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bug import Bug

@@ -1,7 +1,5 @@
 """The scripted simulator's own promises. The tests that use it are in tests/sim/scenarios/."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast import Machine, read, write

@@ -1,7 +1,5 @@
 """The fault "another result" is repaired in every seed, and the checks for that can fail."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cache
 

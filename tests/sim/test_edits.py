@@ -1,7 +1,5 @@
 """Edits of the product's source: they take effect everywhere, fit, and leave no trace."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._raft import election

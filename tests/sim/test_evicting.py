@@ -1,7 +1,5 @@
 """All nodes hold the same keys while the leader evicts under memory pressure and faults."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 from typing import Any

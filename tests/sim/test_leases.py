@@ -1,7 +1,5 @@
 """A lease counts only the time in which the cluster can renew it; keys and tables count all."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

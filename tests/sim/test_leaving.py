@@ -4,8 +4,6 @@ The seed decides when the removal is requested, and at which node. Windows, mess
 as small as in any run. The node applies the log in small pieces, and sometimes pauses briefly.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

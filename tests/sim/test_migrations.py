@@ -1,7 +1,5 @@
 """A machine is migrated in small steps while nodes die, roll back and catch up from snapshots."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any

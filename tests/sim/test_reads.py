@@ -1,7 +1,5 @@
 """Reads that need no round of heartbeats, on the scripted cluster."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """Scripted scenes taken from seeds that once failed."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

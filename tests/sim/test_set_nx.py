@@ -1,7 +1,5 @@
 """Locks taken with SET ... NX stay linearizable under faults while failed attempts skip the log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

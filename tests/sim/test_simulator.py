@@ -1,7 +1,5 @@
 """Runs the simulator over a few hundred seeds, and tests its own guarantees."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

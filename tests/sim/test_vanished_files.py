@@ -1,7 +1,5 @@
 """A cleanup job removes files, from running nodes and from stopped ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._server.clients.program.calls import Call

@@ -7,8 +7,6 @@ increment. All nodes must agree on whether it took effect, which is checked thro
 each entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

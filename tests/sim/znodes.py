@@ -1,7 +1,5 @@
 """ZooKeeper clients, whose sessions move from node to node. Each node runs the real server."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import struct

@@ -1,7 +1,5 @@
 """Freshly generated test certificates: one authority, and the certificates that it signs."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import datetime, timedelta, timezone
 from pathlib import Path

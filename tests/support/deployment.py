@@ -1,7 +1,5 @@
 """Reads the systemd unit and the Dockerfile, and repeats the build stage of the image."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Long words of every kind of content, on both sides of the sizes at which their form changes."""
 
-from __future__ import annotations
-
 from random import Random
 
 from pyraft_fast._store.words import text

@@ -1,7 +1,5 @@
 """The examples in the manual."""
 
-from __future__ import annotations
-
 import ast
 import re
 from typing import Any

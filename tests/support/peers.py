@@ -1,7 +1,5 @@
 """The programs of Redis or Valkey that tests use, and what happens on a host without them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from typing import Any, Final, NoReturn

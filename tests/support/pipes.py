@@ -1,7 +1,5 @@
 """Helps tests that stand at one end of the pipe between a node's processes."""
 
-from __future__ import annotations
-
 from pyraft_fast._ipc.pipe import Decoder
 
 

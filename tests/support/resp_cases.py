@@ -1,7 +1,5 @@
 """Valid and broken requests, with the words or the error that each must give."""
 
-from __future__ import annotations
-
 COMMANDS: list[tuple[bytes, list[list[str]]]] = [
     (b"", []),
     (b"*1\r\n$4\r\nPING\r\n", [["PING"]]),

@@ -9,8 +9,6 @@ The first message, START, names the part to play:
 - `wait` does nothing until its parent is gone.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

@@ -4,8 +4,6 @@ Most cases of the large parametrized tests, and clients that never pause, run on
 test-long`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final

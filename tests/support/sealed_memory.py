@@ -1,7 +1,5 @@
 """Sealed memory files, also on Python builds that lack `os.memfd_create`."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Valid values for every setting."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

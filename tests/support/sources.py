@@ -1,7 +1,5 @@
 """The repository's source files, parsed once for all the checks that read them."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable, Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Lets a test see how often a function is called, and with what."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Plays random scripts, so that the compiled modules can be compared with their sources."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 

@@ -1,7 +1,5 @@
 """Random scripts for `ScriptedNode`: what clients send, and what the node does meanwhile."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

@@ -4,8 +4,6 @@
 command's second word tells its handler what to do.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from copy import copy
 from functools import partial

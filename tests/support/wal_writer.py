@@ -1,7 +1,5 @@
 """The WAL writer's thread, set up with a file to write to."""
 
-from __future__ import annotations
-
 import os
 import select
 from pathlib import Path

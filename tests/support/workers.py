@@ -1,7 +1,5 @@
 """The built-in commands for fake nodes. Checking their tables takes longer than most tests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 

@@ -1,7 +1,5 @@
 """A field that a `.pxd` file lacks fails only in the compiled module, so look for them here."""
 
-from __future__ import annotations
-
 import ast
 import re
 

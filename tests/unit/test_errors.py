@@ -1,7 +1,5 @@
 """Errors as values: falsy in an `if`, separate for each caller, and truthy again once raised."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Tests the linearizability checker itself: the histories that it must accept and reject."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Sequence

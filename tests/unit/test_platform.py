@@ -1,7 +1,5 @@
 """Each call of Linux and its replacement do the same. `make test-posix` covers those in C."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

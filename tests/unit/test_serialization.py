@@ -1,7 +1,5 @@
 """The msgpack package behind `serialization` takes and gives exactly what the log's codec does."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A program changes its imports from `pyraft` to `pyraft_fast`. Everything that it
 exist, with the same argument names. This file is the list.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import os

@@ -1,7 +1,5 @@
 """Looks up the commands and categories that ACL rules name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

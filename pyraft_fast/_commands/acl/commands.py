@@ -5,8 +5,6 @@ acknowledged writes. Before a rule enters the log, we validate its command names
 passwords with their hashes.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from typing import Final

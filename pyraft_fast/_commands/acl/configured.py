@@ -1,7 +1,5 @@
 """Reads the users that a node's configuration defines, in `user` lines or in an ACL file."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

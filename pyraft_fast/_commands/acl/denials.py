@@ -1,7 +1,5 @@
 """ACL LOG: this node's recent refusals, newest first."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Applies the log entries that change users."""
 
-from __future__ import annotations
-
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Words
 from pyraft_fast.protocol.replies import Status

@@ -1,7 +1,5 @@
 """Lets a program check the node's users, for a port of its own."""
 
-from __future__ import annotations
-
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import Users

@@ -3,8 +3,6 @@
 A plan can only allow a command. Otherwise the full rules decide, and supply the reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

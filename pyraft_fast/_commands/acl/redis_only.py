@@ -4,8 +4,6 @@ Rules may name them, so that users can be copied from another server. Any other 
 still refused: accepting `-flushal` would leave FLUSHALL allowed without a warning.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _NAMES: Final = """

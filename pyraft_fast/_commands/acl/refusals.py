@@ -1,7 +1,5 @@
 """Permission errors, worded as in Redis 7.4. The log keeps the words of 7.0 at older levels."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.acl.user import CHANNEL, COMMAND, KEY, OPTION, Denial

@@ -1,7 +1,5 @@
 """`rename-command`: other names, or none, for the commands that clients send to one node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyraft_fast._commands.acl.catalogue import Catalogue

@@ -8,8 +8,6 @@ Other nodes know neither the users nor the renamed commands of this node's confi
 cases the rules themselves follow the name, one on each line.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

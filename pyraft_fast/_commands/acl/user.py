@@ -7,8 +7,6 @@ on every node.
 Selectors are additional sets of rules. A command is allowed if a single set allows all of it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -11,8 +11,6 @@ Users that a node's configuration defines are not replicated. On that node, they
 cluster's users of the same names.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any, Final

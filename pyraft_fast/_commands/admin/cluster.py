@@ -6,8 +6,6 @@ accepts every command, so clients are free to ignore this.
 With several groups, `_server.groups.commands` replaces the handlers of this module.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ its `arguments` an array of maps. Each entry of COMMAND must be an array that st
 arity, flags and first key.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """CONFIG: show and change a node's settings, along with Redis' own parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import copy
 from typing import Any, Final

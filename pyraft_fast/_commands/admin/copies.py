@@ -4,8 +4,6 @@ These handlers answer with what a majority guarantees. `_server.clients.features
 more.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost

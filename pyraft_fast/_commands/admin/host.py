@@ -4,8 +4,6 @@ The node and its parts are built on this package, so we know them only by protoc
 real class, which documents the methods.
 """
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from pyraft_fast._commands.gate import Gate

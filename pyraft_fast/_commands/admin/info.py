@@ -42,8 +42,6 @@ are:
   `_server.dispatch.command_stats`.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import random

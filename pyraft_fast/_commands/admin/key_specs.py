@@ -1,7 +1,5 @@
 """Where a command has its keys and how it uses them, in the terms of Redis' key specifications."""
 
-from __future__ import annotations
-
 from pyraft_fast._commands.spec import CHANGES, READS, CommandSpec
 from pyraft_fast._store.types.sets import SetReply
 from pyraft_fast._store.words import Words

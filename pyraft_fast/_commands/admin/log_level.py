@@ -1,7 +1,5 @@
 """`loglevel` in CONFIG. It is no setting of a node, but the level of the package's logger."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

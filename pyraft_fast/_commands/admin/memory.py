@@ -1,7 +1,5 @@
 """MEMORY: what a key or the whole node takes. Every answer is about the node that was asked."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from itertools import islice

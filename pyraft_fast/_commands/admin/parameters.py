@@ -5,8 +5,6 @@ internals, such as the encoding of small hashes. They affect no reply, so we onl
 show them again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Replies and error messages follow Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

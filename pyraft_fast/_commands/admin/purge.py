@@ -1,7 +1,5 @@
 """RAFT.PURGE, with which `pyraft-fast purge` drives each node; see `_server.snapshots.purge`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost

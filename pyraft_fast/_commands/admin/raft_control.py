@@ -4,8 +4,6 @@ Most run on the node that receives them, outside the log. For slow operations th
 future, which serving awaits.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

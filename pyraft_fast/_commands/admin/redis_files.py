@@ -4,8 +4,6 @@ Such a job sends SAVE, and then copies dump.rdb. A node's snapshots have other n
 would hold the data of the day on which Redis last ran.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

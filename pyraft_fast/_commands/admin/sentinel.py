@@ -8,8 +8,6 @@ We stop naming a leader as soon as its link is down, even before an election. Th
 clients ask, and some would keep trying a dead master forever.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.cluster import node_id

@@ -3,8 +3,6 @@
 An application sets them through any one connection of its pool, and relies on them on all others.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost

@@ -1,7 +1,5 @@
 """RAFT SHUTDOWN: stops this node, but only if the cluster keeps serving without it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._commands.admin.host import AdminHost

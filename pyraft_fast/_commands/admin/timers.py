@@ -1,7 +1,5 @@
 """RAFT.TIMERS lists the timers of machines, and RAFT.TIMER holds, releases and cancels them."""
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Any, Final
 

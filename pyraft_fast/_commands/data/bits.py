@@ -4,8 +4,6 @@ Bit 0 is the highest bit of the first byte. These commands store `bytes`, becaus
 re-encoding a bitmap would cost far more than changing a bit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, Final, NamedTuple
 

@@ -9,8 +9,6 @@ Prices depend on replicated data only, so every node stops a script at the same 
 a price needs a new agreement level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sized
 from contextlib import suppress
 from typing import Any, Final, cast

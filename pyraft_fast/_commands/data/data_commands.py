@@ -1,7 +1,5 @@
 """The modules whose commands work on keys. Scripts may call these commands."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.data import (

@@ -4,8 +4,6 @@ RESTORE puts the payload in the log, and every node decodes it to the same value
 record keeps its types between two of our clusters (`records`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from io import BytesIO

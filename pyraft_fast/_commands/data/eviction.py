@@ -6,8 +6,6 @@ and takes the least recently or least frequently used. The keys of all databases
 were in one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sized
 from itertools import repeat
 from random import Random

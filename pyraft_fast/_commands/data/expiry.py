@@ -4,8 +4,6 @@
 deadline that is not in the future removes the key immediately, on every node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from functools import partial
 from typing import Final

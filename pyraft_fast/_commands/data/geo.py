@@ -1,7 +1,5 @@
 """Geo commands. A location is a sorted set member whose score is its `geohash`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterator
 from fractions import Fraction

@@ -4,8 +4,6 @@ A square is a range of scores, and its quarters are the quarters of that range. 
 square first, and stop when no square that is left can hold a nearer place than those that we have.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 

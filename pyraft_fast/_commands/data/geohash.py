@@ -4,8 +4,6 @@ Longitude and latitude bits alternate, and each bit halves the remaining area, s
 range of numbers. We choose squares as Redis does, because that determines the order of results.
 """
 
-from __future__ import annotations
-
 import math
 from math import pi, sqrt
 from typing import Final, NamedTuple, Protocol

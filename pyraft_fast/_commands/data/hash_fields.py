@@ -1,7 +1,5 @@
 """Lifetimes of hash fields, with the replies and errors of Redis 8. See `state.field_expiry`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from typing import Any, Final, NamedTuple
 

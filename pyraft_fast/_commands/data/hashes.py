@@ -5,8 +5,6 @@ counts as a hash too. Removing the last field removes the key. A hash whose fiel
 a subclass of dict; see `hash_fields`.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._commands.data import costs, longdouble, quick_reads

@@ -8,8 +8,6 @@ by the registers in the dense or the sparse encoding (`_hll`).
 A HyperLogLog starts sparse and becomes dense for good at 3,000 bytes.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Iterable, Iterator

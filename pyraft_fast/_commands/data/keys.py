@@ -1,7 +1,5 @@
 """Commands that work on keys of any type."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime
 from decimal import Decimal

@@ -12,8 +12,6 @@ Neither happens to a list that the running handler holds, or its variable would 
 So every command here also works on a plain list, at the cost that Python has for the same change.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final
 

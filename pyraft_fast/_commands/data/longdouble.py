@@ -4,8 +4,6 @@ Redis parses both numbers as long doubles, adds them, and prints 17 decimal plac
 zeros. Here values are `Fraction`s rounded to a 64-bit mantissa.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal, InvalidOperation
 from fractions import Fraction

@@ -28,8 +28,6 @@ Of an exception, only the error line is stored. Every node saw the exception its
 details of the latest ones in its own memory (`protocol._failures`).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Hashable
 from functools import lru_cache, partial

@@ -4,8 +4,6 @@ Write handlers and scripts can call these commands, and must get the same result
 Elements are therefore drawn by their position in an order that all nodes share.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._base.limits import ARGC_MAX

@@ -4,8 +4,6 @@ A blocking command goes through the log only when it finds something to pop; see
 `_commands.blocking`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final

@@ -5,8 +5,6 @@ same order. A cluster's only member has nobody to tell, so there it skips the lo
 Subscriptions belong to connections; see `_server.clients.features.subscriptions`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

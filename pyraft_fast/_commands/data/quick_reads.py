@@ -6,8 +6,6 @@ names one of these functions as its `quick_if`. A wrong False only costs a littl
 raise CommandError for words that the handler will refuse.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._entry import Packed

@@ -8,8 +8,6 @@ value also travels in the form that snapshots use, as the typed part of a payloa
 An empty typed part says that the flat form is a string, which was stored as bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ takes the same member on every node regardless of its hash seed. Removing the la
 the key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from itertools import islice
 from typing import Any, Final

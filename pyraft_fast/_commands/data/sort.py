@@ -4,8 +4,6 @@ Strings are compared bytewise, so the order is the same on every node. A set is 
 order even when sorting is turned off.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Times use the log's clock, so changing a wall clock does not make a consumer look idle.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Ids of stream entries as clients write them: `ms-seq`, or `ms` alone."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """XINFO: describes a stream, its groups and their consumers."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final, TypeVar
 

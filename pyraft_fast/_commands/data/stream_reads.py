@@ -1,7 +1,5 @@
 """XREAD and XREADGROUP: return the entries after an id, or wait for new ones."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Hashable
 from typing import Any, Final

@@ -5,8 +5,6 @@ A generated id is based on the time of the log entry, and is higher than all ear
 stream. An empty stream keeps its key, as in Redis.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ The numbers, bytes, dates and UUIDs that handlers store count as strings too. Le
 are in bytes. A command that fails changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Adjacent cells in a row of the usual table differ by 0 or 1. We store each row a
 it with a few integer operations (Hyyrö, "Bit-parallel LCS-length computation revisited").
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._commands.data import costs

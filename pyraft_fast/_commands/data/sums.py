@@ -4,8 +4,6 @@ Redis stores every number as text. But if HINCRBY turned a handler's {"left": 1}
 then `if record["left"]` would still be true, and the last pen would be sold again.
 """
 
-from __future__ import annotations
-
 from decimal import MAX_PREC, Context, Decimal, InvalidOperation
 from math import isfinite
 from typing import Final

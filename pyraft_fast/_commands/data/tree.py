@@ -7,8 +7,6 @@ empty path or "/", stands for all keys that hold tree nodes and has no attribute
 Attributes come as pairs of words, or as one JSON object whose inner objects are child nodes.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, NoReturn
 

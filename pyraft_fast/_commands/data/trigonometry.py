@@ -14,8 +14,6 @@ come from fdlibm (k_sin.c, k_cos.c, e_asin.c), and the error is below 2 ulp.
 # software is freely granted, provided that this notice
 # is preserved.
 
-from __future__ import annotations
-
 from math import copysign, pi, remainder, sqrt
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies the log entries behind WATCH, UNWATCH and EXEC. Their state is in `data.watches`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._store.store import Context

@@ -4,8 +4,6 @@ Members of plain sets have a score of 1. Scores are added from the smallest set 
 in Redis, because the order affects the last digit of a sum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final, NamedTuple

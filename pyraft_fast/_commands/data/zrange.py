@@ -3,8 +3,6 @@
 Every range is first converted to (start, stop) ranks, so the commands share the remaining code.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Equal scores are ordered by the members' bytes, so insertion order never matters
 member removes the key.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds

@@ -1,7 +1,5 @@
 """Converts between Python's values and the words that a client sends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final

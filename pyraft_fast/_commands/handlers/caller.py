@@ -1,7 +1,5 @@
 """A handler as the gate sees it, when it uses `node.call`."""
 
-from __future__ import annotations
-
 from pyraft_fast._commands.gate import Caller, Signature
 from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, RaftException

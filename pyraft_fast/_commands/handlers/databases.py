@@ -4,8 +4,6 @@ The choice belongs to the function and not to its entry in the table, because no
 functions. So it is rolled out like any other change of code, and each `@version` has its own.
 """
 
-from __future__ import annotations
-
 from types import FunctionType
 from typing import Any
 

@@ -10,8 +10,6 @@ lost. So does one that assigns it again over a newer value, because that undoes 
 other commands change a held container in place.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._base.thresholds import thresholds

@@ -4,8 +4,6 @@ A docstring can state them, and is no part of a fingerprint. So a write's layout
 agreement, and the log never goes by a node's own program.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._store.agreement import Agreement, HandlerVersion, KeyLayout

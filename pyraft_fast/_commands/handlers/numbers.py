@@ -4,8 +4,6 @@
 no client can name, since its words are text. Programs may rely on that, so nothing is changed.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._commands.spec import SPECS, CommandSpec

@@ -7,8 +7,6 @@ A record may itself be a list, so only its place in the reply can tell the two a
 [key, [first, second]] of LMPOP, for example, the records are at depth 2.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._base.limits import NESTING_MAX, REPLY_BYTES_MAX

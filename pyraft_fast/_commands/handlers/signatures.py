@@ -4,8 +4,6 @@ The decorators only mark the function. So other handlers can still call it, and 
 can stand above or below them. Its entry has an *adapter*, which takes `(node, words)`.
 """
 
-from __future__ import annotations
-
 import inspect
 import zlib
 from collections.abc import Callable, Mapping, Sequence

@@ -15,8 +15,6 @@ script has received many bytes.
 All of this depends on replicated data only. Changing a number needs a new agreement level.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._base.limits import MIB

@@ -1,7 +1,5 @@
 """A run of a script whose limits follow its `Budget`."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._base.limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_MAX

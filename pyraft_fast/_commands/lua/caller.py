@@ -1,7 +1,5 @@
 """A script as the gate sees it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.acl.run_as import denial_in_script

@@ -4,8 +4,6 @@ Each run starts from an image of the interpreter's heap, taken after the script 
 depends on nothing that ran before, not even in its use of memory. See sandbox.lua.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import math

@@ -4,8 +4,6 @@ Each call finds a library as it was just after loading. In Redis its variables p
 calls, but here a restarted node would lose them and diverge.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Every node loads it at the start, because any log entry may hold a script, and a
 import anything.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.lua import functions, scripts

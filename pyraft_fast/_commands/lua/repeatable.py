@@ -4,8 +4,6 @@ For clients these depend on what a node has cached and on how it stores its valu
 acted on such a result would make the nodes diverge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Sized
 from itertools import islice
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """`redis.call`: which commands a script may call, and what they cost."""
 
-from __future__ import annotations
-
 import copy
 import functools
 from collections.abc import Callable

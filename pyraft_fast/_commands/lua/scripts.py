@@ -5,8 +5,6 @@ those they have. Loaded scripts are replicated, so EVALSHA works on any node. Be
 `SCRIPTS_BYTES_MAX` the oldest are dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import lru_cache
 from typing import Final

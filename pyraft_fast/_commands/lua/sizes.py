@@ -1,7 +1,5 @@
 """The sizes of values, by their content alone: packed or not, a value has the same size."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The replies of commands as scripts get them, which is as they are on the wire."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._native._raw_text import RawText

@@ -4,8 +4,6 @@ Questions and answers travel as notes beside the log, so subscribing costs no lo
 does not answer in time is left out: it is probably down, and its subscribers with it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

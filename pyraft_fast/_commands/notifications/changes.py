@@ -4,8 +4,6 @@ Handlers run unwrapped until one of these features is in use. `on_switch` tells 
 it must fetch its handlers again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence, Sized
 from typing import Any, Final, Protocol, cast
 

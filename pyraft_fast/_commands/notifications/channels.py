@@ -4,8 +4,6 @@ Messages travel in the log, so every node delivers them in the same order relati
 message's cost depends only on its recipients and on the number of patterns.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol

@@ -8,8 +8,6 @@ Nothing here runs unless events are both configured and subscribed to. An error 
 command, because a script would then behave differently on nodes with subscribers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 

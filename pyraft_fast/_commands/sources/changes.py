@@ -11,8 +11,6 @@ asks three questions here:
 We do not know types, so the answers go by the form of the source.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from typing import Final

@@ -27,8 +27,6 @@ Agreements hold both checksums, so a change to what counts needs a new level.
 object that it is bound to, and then `checksum`.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import copy

@@ -6,8 +6,6 @@ This module finds the syntax trees of those functions, and the classes of those 
 *owners*). `Dependencies` follows the names from there.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import inspect

@@ -8,8 +8,6 @@ A handler may import a module only when it runs, so one node may have imported i
 Both must get the same fingerprint, so `path_of` and `load` find source without importing it.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

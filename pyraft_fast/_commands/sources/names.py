@@ -12,8 +12,6 @@ It also recognizes the program's `RaftNode`. The statement that makes it must no
 may hold each node's own id and address. Attributes that the program adds to it do count.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import os

@@ -10,8 +10,6 @@ A node is spelled as its type, its fields and a closing dot. So `fee` becomes:
 Logs hold the fingerprints, so these words must never change.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -9,8 +9,6 @@ those finished settings, so the caller runs them afterwards: `protect_peer_port`
 `warn_of_redis_data`.
 """
 
-from __future__ import annotations
-
 import difflib
 import os
 import re

@@ -4,8 +4,6 @@ Each directive of a configuration file has a variable, such as PYRAFT_FAST_MAXME
 counts as its flag: it overrides the file, and the command line overrides it.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection, Mapping

@@ -7,8 +7,6 @@ The exception is pyraft's way to try a cluster: several nodes in one folder, wit
 which lists the earlier ones.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Final

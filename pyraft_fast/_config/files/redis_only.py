@@ -4,8 +4,6 @@ Most of them tune something that a node does not have, and are ignored. A few re
 may do, or decide which data the server has. Ignoring those would be dangerous, so they are refused.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._config.syntax import Directive

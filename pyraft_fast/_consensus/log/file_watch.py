@@ -12,8 +12,6 @@ only copies of the data.
     the folder                   stops
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

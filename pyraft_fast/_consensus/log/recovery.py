@@ -6,8 +6,6 @@ A log that ends before the snapshot, or conflicts with it, has nothing of value 
 after the snapshot.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from typing import Final, NamedTuple, Protocol

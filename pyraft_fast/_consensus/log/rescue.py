@@ -18,8 +18,6 @@ the new ones into place. The marker records which step is due, and both can be r
 refuses to start while the marker exists, and `finish` resumes from it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

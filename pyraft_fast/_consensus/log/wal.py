@@ -20,8 +20,6 @@ The writer never holds it during I/O, so readers wait microseconds at most. Addi
 no other, and needs no lock.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from typing import Final

@@ -24,8 +24,6 @@ A killed process loses nothing in any sync mode. A power failure may lose:
 A new term or vote is synced in every mode, because forgetting one could elect two leaders.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

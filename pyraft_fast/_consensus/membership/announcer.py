@@ -7,8 +7,6 @@ is unreachable, because both nodes may have moved at once. `relocation` says whi
 in its files it may use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

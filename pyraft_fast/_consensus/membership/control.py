@@ -6,8 +6,6 @@ committed, or is an error that says whether to retry. A new node may use an exis
 only if it clearly replaces that member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

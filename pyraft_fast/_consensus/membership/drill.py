@@ -4,8 +4,6 @@
 in its files, if those are a real node's, and nodes that ask to join it.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast.errors import MembershipError, StartError

@@ -4,8 +4,6 @@ A lone copy of a stopped node looks just like a move, and takes its place. The o
 when it returns, and exits. Without this record, the cluster would look healthy.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._raft.membership import Member, Membership

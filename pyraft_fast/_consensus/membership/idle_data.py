@@ -4,8 +4,6 @@ After volumes were swapped, each node finds another's files and none of its own.
 look healthy, and have neither the data nor the users. Joining a cluster is harmless.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.log.rescue import examine
 from pyraft_fast._storage.disk import Disk, list_folder

@@ -21,8 +21,6 @@ last night's backup. For the same reason, a restored node's backup wins over one
 `decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

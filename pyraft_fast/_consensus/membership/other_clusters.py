@@ -4,8 +4,6 @@ Users may start each node alone, and expect that listing them afterwards will me
 discard data, so it is left to the operator. Both the listing and the listed node say so.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

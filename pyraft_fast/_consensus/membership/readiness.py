@@ -4,8 +4,6 @@ The log alone cannot tell: a node that has just restarted has every entry on dis
 another minute to apply them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._ipc.call_mark import GUILTY_PREFIX

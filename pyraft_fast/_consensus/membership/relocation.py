@@ -18,8 +18,6 @@ So the confinement can last as long as one member is switched off. The move itse
 when the cluster has recorded this node's address; see `Announcer.watch_former_address`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -3,8 +3,6 @@
 `_raft.replacement` has the rule. A node that returns later learns of its removal from any member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

@@ -27,8 +27,6 @@ A member that has committed entry 90 refuses a call from the old host, whose fil
 that was switched off at 40 may accept it, but does not stop the moved node on that account.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@
 membership changes to the leader. A name may resolve to several machines, so `look_up` returns all.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any, Final, TypeVar

@@ -4,8 +4,6 @@ Apart from `readiness` reports, notes are opaque bytes to this process. They use
 never block, and are dropped if a link is down.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.transport.frames import DigestsHeader, FrameType

@@ -4,8 +4,6 @@
 through `serialization.convert`. A field that a later release adds needs a default.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Annotated, Final, TypeAlias
 

@@ -15,8 +15,6 @@ authentication. While a cluster is switching authentication on (`--accept-unprov
 back to weaker methods, and every caller is accepted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

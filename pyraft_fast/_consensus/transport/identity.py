@@ -5,8 +5,6 @@ incarnation, a random number chosen when its files are created, together with th
 id. A link carries messages only after both sides have agreed on all of these.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Annotated, Final, NamedTuple, Protocol
 

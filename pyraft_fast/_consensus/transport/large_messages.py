@@ -6,8 +6,6 @@ the leader would step down, and its successor would start sending the same entry
 reset the timeouts. They never extend a lease or a promise, which needs a complete message.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.receiver import Caller

@@ -4,8 +4,6 @@ A member may move. So besides the address in the membership, a link tries the on
 latest greeting and any hints found at startup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -4,8 +4,6 @@ Sending never blocks. Messages are dropped while a link is down, because Raft re
 dead or misbehaving peer therefore does not affect the others.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 

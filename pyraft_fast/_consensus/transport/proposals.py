@@ -1,7 +1,5 @@
 """Encoding and decoding of batches that are forwarded to the leader."""
 
-from __future__ import annotations
-
 from pyraft_fast._base.serialization import convert
 from pyraft_fast._consensus.transport.frames import Forward, FrameType
 from pyraft_fast._native import _entry

@@ -1,7 +1,5 @@
 """The receiving half of a link: bytes of one accepted connection in, frames out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyraft_fast._native._wire import Frame, FrameReader

@@ -1,7 +1,5 @@
 """Reading replies on a connection that this node opened to another node."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import cached_property
 

@@ -4,8 +4,6 @@ The queue is the transport's buffer. Beyond PEER_QUEUE_BYTES_MAX it accepts no m
 then makes no progress for STUCK_SECONDS, the link is dropped.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final, NamedTuple

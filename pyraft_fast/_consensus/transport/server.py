@@ -6,8 +6,6 @@ Until that first frame, a connection is limited to a few kilobytes and a few sec
 bytes close their connection and affect nothing else.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

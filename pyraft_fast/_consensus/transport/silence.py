@@ -5,8 +5,6 @@ can tell a dead connection from a slow one, and only the sender can replace it. 
 nothing from A, B dials A again. A is then called anew while its own link is old, and does the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -9,8 +9,6 @@ receiver sends keepalives meanwhile. The core decides what to do with the result
 separate thread, and delays neither heartbeats nor the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

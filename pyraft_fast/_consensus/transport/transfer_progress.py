@@ -1,7 +1,5 @@
 """How far the transfer of a snapshot has come, in words for the log, `status` and the probes."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -8,8 +8,6 @@ Each class inherits from the next newer one, and overrides what that release cha
 their bugs on purpose: changing a method here would change the data that an old log rebuilds.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Hashable
 from functools import partial

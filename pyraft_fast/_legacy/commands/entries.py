@@ -1,7 +1,5 @@
 """Commands that came into the log before their level did, because its agreement lost a race."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NoReturn

@@ -5,8 +5,6 @@ runs out of memory there starts over in a new one with four times the room, and 
 already received are replayed. Only this second run can fail for lack of memory.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any, Final

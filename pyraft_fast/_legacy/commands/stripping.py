@@ -1,7 +1,5 @@
 """What levels 2 to 9 do with a value that a handler must not store: they delete it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._store import rules

@@ -6,8 +6,6 @@ the fly when a command fetches it. If a command writes it, its name goes into th
 that it is not converted twice.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, cast

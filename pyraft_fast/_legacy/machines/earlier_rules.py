@@ -1,7 +1,5 @@
 """The steps of `MachineRules` below level 10, and the choice of the rules for a level."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from decimal import Decimal
 from enum import Enum

@@ -4,8 +4,6 @@ Those releases read a factory's bytecode, and let a command use its result at on
 constant. A logged command must be refused, or not, just as it was then.
 """
 
-from __future__ import annotations
-
 import builtins
 from contextlib import suppress
 from typing import Any, get_origin

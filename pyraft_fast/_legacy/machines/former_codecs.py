@@ -3,8 +3,6 @@
 It leaves whatever msgspec does not know to pydantic, including containers and quoted names.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress

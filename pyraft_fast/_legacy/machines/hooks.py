@@ -1,7 +1,5 @@
 """Hooks below level 9. They run on copies, and we search what they derive for those copies."""
 
-from __future__ import annotations
-
 import dataclasses
 import operator
 from collections import OrderedDict, defaultdict, deque

@@ -11,8 +11,6 @@ to repeat these mistakes:
 - A record whose fields have no codecs is stored without them.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 

@@ -1,7 +1,5 @@
 """Makes a node's machines act as they did at the level of the entries that it replays."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections.abc import Callable

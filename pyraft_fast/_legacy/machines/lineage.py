@@ -1,7 +1,5 @@
 """The versions of a machine below level 5, where every node ran its writes."""
 
-from __future__ import annotations
-
 from pyraft_fast._legacy import rules
 from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast.machines._classes.state_fields import VERSION

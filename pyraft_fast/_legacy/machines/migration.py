@@ -1,7 +1,5 @@
 """The switch of a migration below level 5, where every node ran it and stored its changes."""
 
-from __future__ import annotations
-
 from decimal import getcontext
 
 from pyraft_fast._legacy.machines.conversion import begin_conversion

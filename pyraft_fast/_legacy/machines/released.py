@@ -1,7 +1,5 @@
 """Lets the ready-made machines change, although old logs need their code and its fingerprints."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from functools import wraps

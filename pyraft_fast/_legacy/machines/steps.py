@@ -1,7 +1,5 @@
 """The steps of a migration that run the program's code on every node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A machine's dicts as its commands saw them below level 5."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Those releases left a value to msgspec alone unless its type was known to need more.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, Final
 

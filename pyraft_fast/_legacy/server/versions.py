@@ -1,7 +1,5 @@
 """The meaning of the program's commands in a log below level 3."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from typing import NoReturn

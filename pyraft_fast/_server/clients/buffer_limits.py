@@ -6,8 +6,6 @@ output. With `pubsub 32mb 8mb 60`, a subscriber is disconnected above 32 MB of u
 hard limit), or after 60 s above 8 MB (the soft limit). An output limit of 0 is turned off.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

@@ -4,8 +4,6 @@ Clients' buffers count toward `maxmemory`. A thousand slow clients could each st
 limit (`buffer_limits`), and still make a cache evict its keys. So we disconnect clients instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Two parts of a `Connection`: its unprocessed input, and the facts that describe its client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ reader through it. In the other direction, the node uses it to act on all client
 those that had to wait, close idle ones, or drop all replies after a failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

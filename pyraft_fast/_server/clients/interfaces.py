@@ -6,8 +6,6 @@ Imports point to the left. `Front` and the limits know a connection only as a `C
 connection knows the node's permissions and watches as an `Authorizer` and a `WatchKeeper`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 

@@ -5,8 +5,6 @@ Operators see other clients' commands there, and must not learn secrets from the
 passwords in built-in commands.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -6,8 +6,6 @@ While a handler runs, all clients of its node wait, so operators need to find th
 them.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from typing import Final, NamedTuple

@@ -14,8 +14,6 @@ in both the cost and the credit, so it cancels out there: an answer makes room f
 command of its kind. The weight mainly decides how many commands fit into the initial window.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import exp
 from typing import Final

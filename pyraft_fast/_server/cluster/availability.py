@@ -1,7 +1,5 @@
 """Decides what a replica can do for clients now: serve reads, propose writes, or hold them all."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import NamedTuple, Protocol

@@ -8,8 +8,6 @@ A node sends its card once a second if it has a page, or has heard of one. So a 
 pages sends none. Releases up to 0.10 send none either, and ignore the note because of its version.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Annotated, Any, Final

@@ -9,8 +9,6 @@ clocks' lead is taken as that downtime, and keys expire accordingly. Clients wai
 for at most WAIT_SECONDS.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from math import inf

@@ -1,7 +1,5 @@
 """Reports what happens to a replica: in the log, on the status page and through callbacks."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ A node reports itself as leader only after it has applied an entry of its own te
 `on_leader` sees every earlier write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

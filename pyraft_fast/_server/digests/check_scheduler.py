@@ -15,8 +15,6 @@ Snapshots do not hold the `unchecked` keys, so a leader that has loaded one may 
 follower therefore proposes a check itself if its oldest key has waited too long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final

@@ -12,8 +12,6 @@ A *sum* adds up a node's digests since some index (`running_digest`), so equal s
 the digested entries in between. A single digest can only prove a difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import takewhile
 from typing import Any, Final, NamedTuple

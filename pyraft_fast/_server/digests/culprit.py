@@ -10,8 +10,6 @@ Later commands may differ only because they read what the first one stored, so t
 The search may end without a name, since nodes keep only their recent digests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ a majority of voters agrees up to that index. A reply that is not confirmed in t
 its connection is closed instead. The client then cannot know whether its command has run.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -5,8 +5,6 @@ anything between sampled entries. So the node writes the reason to a file, and r
 while that file exists.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._storage.disk import OS_DISK, Disk, replace_file
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import StartError

@@ -9,8 +9,6 @@ our `is_undecided` is set, the replica admits no commands on the data. *Replies*
 but only in mode `all`: the `holder` keeps each until a majority agrees up to its entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -22,8 +22,6 @@ Each turn calls `write` before it sends replies, so a reply does not leave befor
 the file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

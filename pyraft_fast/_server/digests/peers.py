@@ -7,8 +7,6 @@ A node is *stuck* if it cannot apply the log, or if no majority confirms its dat
 several times a second. No message takes that back: the note simply expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 

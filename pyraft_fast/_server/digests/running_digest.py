@@ -14,8 +14,6 @@ the digests of single commands, for `culprit`. This module never changes the dat
 into a handler.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections import deque

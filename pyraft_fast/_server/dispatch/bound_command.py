@@ -4,8 +4,6 @@ The server consults these facts for every call. So they are plain fields of one 
 which `DispatchTable` fills in from the command's spec.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from functools import partial

@@ -9,8 +9,6 @@ A run that the coarse clock shows to be long is always recorded, and stands only
 Otherwise the sum for a command of 0.2 s would stand still for 63 runs, and then jump by 12.8 s.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The objects that the dispatch table uses, and whose packages it may not import."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Mapping, Sized
 from typing import Protocol, TypeAlias
 

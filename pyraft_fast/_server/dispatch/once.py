@@ -6,8 +6,6 @@ its reply, and whether it blocks. `RAFT.ONCE ... BLPOP q 0` waits, and `RAFT.ONC
 not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol

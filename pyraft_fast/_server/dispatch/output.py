@@ -14,8 +14,6 @@ So replies wait here until the turn ends. They leave earlier in two cases:
   quick, and any callback other than a client's input.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from pyraft_fast._server.bounds import bounds

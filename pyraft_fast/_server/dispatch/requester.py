@@ -14,8 +14,6 @@ keep the order. Only this class changes them.
 requester on a list, and at the end of the turn `flush_replies` passes all of its replies on.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._native._queues import Queue

@@ -8,8 +8,6 @@ ReadIndex). One round serves all reads that arrived before it was requested, and
 all. `reads.queue` requests the rounds, and confirms the groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail

@@ -17,8 +17,6 @@ only keys in the slot of its arguments. A slot may move while a command waits, s
 its slot again as it runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

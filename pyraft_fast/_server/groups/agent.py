@@ -1,7 +1,5 @@
 """A node's background work for its group: joining, polling, moving slots and spreading leaders."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Coroutine
 from functools import partial

@@ -4,8 +4,6 @@ The result says nothing about groups, so it can be restored into any number of t
 cluster never contacts the one that it came from. Group 0 supplies everything that is not a key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import product
 from pathlib import Path

@@ -5,8 +5,6 @@ the target has under that name, so a key without values is a deletion. The value
 keys follow such a deletion as `edits`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Typed msgpack for a group's state, its log entries and the calls between groups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from types import GenericAlias

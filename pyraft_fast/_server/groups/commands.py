@@ -1,7 +1,5 @@
 """The commands that work differently, or only, in a cluster of several groups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 

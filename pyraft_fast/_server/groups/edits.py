@@ -17,8 +17,6 @@ The fields of a hash travel with their deadlines, and may well expire too early 
 write to such a hash is not repeated. The fields that it names are sent as they are afterwards.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections import deque

@@ -1,7 +1,5 @@
 """Applies the log entries `ENTRY verb arguments`. Those that move slots are in `moves`."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._native._entry import unpackb

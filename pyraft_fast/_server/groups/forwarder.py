@@ -4,8 +4,6 @@ The node that received a PUBLISH forwards it once its own group has committed it
 the messages of one node in order, and at most once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections import deque

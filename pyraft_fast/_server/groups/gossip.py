@@ -1,7 +1,5 @@
 """Keeps a node's map fresh. Every node asks every other group for a report a few times a second."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import lru_cache
 from typing import Final

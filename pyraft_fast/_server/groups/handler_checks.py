@@ -1,7 +1,5 @@
 """Keeps slots from moving to a group that could not run the program's handlers on them."""
 
-from __future__ import annotations
-
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler, layout_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._server.groups.links import Links

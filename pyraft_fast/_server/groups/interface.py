@@ -4,8 +4,6 @@ Every node loads it at startup. A log entry can turn a running cluster into grou
 an entry must not import anything.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

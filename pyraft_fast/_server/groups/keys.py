@@ -1,7 +1,5 @@
 """Which words of a command decide its slot, and which commands do not fit into one slot."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from pyraft_fast._commands.envelope import ONCE, inner_command, inner_name

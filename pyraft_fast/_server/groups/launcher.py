@@ -5,8 +5,6 @@ both as they are, so an existing cluster becomes group 0. If a node is shut down
 group 0 fails, all are stopped. Any other node that fails is started again, and the rest go on.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

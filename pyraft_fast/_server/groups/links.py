@@ -4,8 +4,6 @@ Sender and receiver are the tokens of their groups, so a call never runs in a gr
 the right address. Any member can answer. `requests` has the verbs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """This package's interface to the node that it runs in."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Mapping

@@ -5,8 +5,6 @@ leader, ends that attempt and begins another. A deposed leader does no harm by g
 applies its group's log, and the two logs decide.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

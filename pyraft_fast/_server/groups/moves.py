@@ -16,8 +16,6 @@ Any of these may arrive late or twice, so each names its attempt. An entry that 
 changed the state.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._base.limits import MOVES_MAX

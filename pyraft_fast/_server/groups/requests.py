@@ -1,7 +1,5 @@
 """Answers the calls of other groups. Each `do_` method is a verb."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, Final
 

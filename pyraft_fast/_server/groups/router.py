@@ -5,8 +5,6 @@ A command is checked twice. `admit` runs when it arrives, and redirects it early
 Only the second check is needed for safety, and it depends on replicated state alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Group 0 applies each change and gives the result a version. Other groups adopt whole versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, cast

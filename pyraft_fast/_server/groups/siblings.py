@@ -4,8 +4,6 @@ Only groups that have slots count for readiness and for RAFT SHUTDOWN. A group t
 removed or still forming must not take the others out of service.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Any, Final

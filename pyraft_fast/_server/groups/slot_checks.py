@@ -1,7 +1,5 @@
 """Wraps handlers so that they see and change only the keys of slots that this group serves."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final

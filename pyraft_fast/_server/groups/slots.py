@@ -1,7 +1,5 @@
 """Sets of hash slots."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import cached_property

@@ -3,8 +3,6 @@
 Field names are part of the file format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Final
 

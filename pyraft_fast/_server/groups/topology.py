@@ -10,8 +10,6 @@ only be restarting. An operator who goes back to the old hosts restarts the othe
 forget that report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -8,8 +8,6 @@ They meet on the client port, where users can change at any time. So they use th
 Without a secret, a caller needs the rights of an unrestricted client.
 """
 
-from __future__ import annotations
-
 import secrets
 import ssl
 from collections.abc import Awaitable, Callable

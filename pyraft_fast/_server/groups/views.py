@@ -1,7 +1,5 @@
 """The cluster as clients and monitoring see it. A group is a shard, and its leader the master."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._base.limits import SLOTS

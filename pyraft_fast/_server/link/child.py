@@ -4,8 +4,6 @@ Messages are sent at once, or queued in order while the pipe is full. Incoming m
 events. When the pipe closes, the process counts as dead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

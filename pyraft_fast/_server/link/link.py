@@ -1,7 +1,5 @@
 """The replica's link to consensus, which outlasts the restarts of that process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, TypeAlias

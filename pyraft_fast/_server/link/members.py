@@ -4,8 +4,6 @@ The payload of a membership entry is `[cluster, [[nid, addr, incarnation, role],
 and removed incarnations, bootstrap]` in msgpack. `_raft.membership` explains the fields.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import INCARNATION_MAX

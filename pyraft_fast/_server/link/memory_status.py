@@ -1,7 +1,5 @@
 """The memory status that nodes report to each other."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 OVER_PERMILLE: Final = 1050

@@ -1,7 +1,5 @@
 """Pending requests to the consensus process: membership changes, transfers and status."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

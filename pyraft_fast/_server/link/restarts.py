@@ -1,7 +1,5 @@
 """The restart policy for the consensus process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -9,8 +9,6 @@ An entry has one of two forms. A *change set* has nothing but calls, and `change
 as usual, and asks `answer` when it comes to a call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 

@@ -8,8 +8,6 @@ The changes are not merged, but stored call by call. The machine's change feed r
 and a read that a client has sent between two calls must not see the second.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._commands.data.once import Once, again

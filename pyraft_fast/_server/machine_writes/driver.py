@@ -6,8 +6,6 @@ results are proposed together, when the last call has run. Stopping a single cal
 long is the job of `_server.time_limits`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence

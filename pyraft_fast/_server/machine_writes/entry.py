@@ -8,8 +8,6 @@ phase, if the pipeline drops it. Another attempt at its batches gets new `Pendin
 This module does no I/O.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Any, Final, Literal, TypeAlias
 

@@ -14,8 +14,6 @@ the results, which are checked like any others. The leader starts no other batch
 applied, or until that node has been silent for a second.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from enum import Enum, auto

@@ -18,8 +18,6 @@ These always hold:
 - Any batch may be dropped, because its own node sends it again until it is applied.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -15,8 +15,6 @@ adds up its own checksum for the same calls. If the two differ, the nodes run di
 and `handoff` decides who executes the batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, Protocol, TypeAlias
 

@@ -13,8 +13,6 @@ to have it. It does not while the leader is busy, since its own plain writes wou
 call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

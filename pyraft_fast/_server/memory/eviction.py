@@ -4,8 +4,6 @@ Memory is measured again after each command, and keys in flight count as already
 are evicted than necessary. `memory` decides how much to evict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import accumulate
 from random import Random

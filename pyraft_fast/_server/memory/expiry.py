@@ -5,8 +5,6 @@ no writes, the leader proposes empty batches for that, one at a time. A new lead
 to end a pause of TTLs (`_store.ttl_pause`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

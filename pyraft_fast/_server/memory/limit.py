@@ -7,8 +7,6 @@ refuse them. A full follower refuses only its own clients; it still has to apply
 nodes, and logs a warning about that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final, Protocol
 

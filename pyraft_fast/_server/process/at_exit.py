@@ -3,8 +3,6 @@
 A web server, for example, may import a module that starts a node and never wait for it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Final

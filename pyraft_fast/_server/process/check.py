@@ -4,8 +4,6 @@ It changes no file, takes no lock and opens no port, so an operator can run it b
 before a restart.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -5,8 +5,6 @@
 Each start makes a new `NodeService`, but the engine and its parts last as long as the node.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

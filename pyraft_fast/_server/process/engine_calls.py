@@ -12,8 +12,6 @@ keep the loop from the data (`clients.program.direct`). And while writes come on
 idle proposer *delegates*: it lets the next caller's thread send its write to consensus.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """An operator's requests to a node: membership, leadership, snapshots, backups and the log."""
 
-from __future__ import annotations
-
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.engine_calls import EngineCalls
 from pyraft_fast._server.process.service import NodeService

@@ -1,7 +1,5 @@
 """What any thread may know of a node: before its start, while it runs, or in another process."""
 
-from __future__ import annotations
-
 import ssl
 import threading
 from collections.abc import Callable

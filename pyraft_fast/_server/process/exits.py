@@ -7,8 +7,6 @@ Suppose a node stops on a disk error, and its script then reaches its last line.
 with 0, and a supervisor that restarts only failed services would leave it down.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import sys

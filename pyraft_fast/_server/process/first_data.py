@@ -9,8 +9,6 @@ alone. Consensus uses the file if the node has no log and founds a cluster. If i
 joins an existing cluster, it takes its data from there, and consensus deletes the file.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Any, Protocol, cast

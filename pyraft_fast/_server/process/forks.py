@@ -4,8 +4,6 @@ A child inherits all descriptors, and would keep the ports, the folder lock and 
 open after the node has ended. It has none of the node's threads, so its requests would hang.
 """
 
-from __future__ import annotations
-
 import os
 import weakref
 from collections.abc import Iterable

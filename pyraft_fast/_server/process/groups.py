@@ -14,8 +14,6 @@ Those flags only found a group. A member's role is that of the log which it hold
 group 1 with nothing but `-e` gives up its machines when it applies the group's first entry.
 """
 
-from __future__ import annotations
-
 from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.table import unknown_command

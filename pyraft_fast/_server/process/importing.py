@@ -8,8 +8,6 @@ program's machines and handlers, so it imports the program. Two things make this
   when the node really starts.
 """
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections.abc import Callable

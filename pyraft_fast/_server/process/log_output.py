@@ -7,8 +7,6 @@ Normally a line is written at once, so none is lost in a crash. Lines that do no
 bounded backlog, which a thread passes on when the reader is back.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import logging

@@ -7,8 +7,6 @@ The node's own `state` is its role as pyraft spells it: "l" for leader, "f" for 
 (candidate) for anything else. A member's `state` says how the leader is replicating to it.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any, Final
 

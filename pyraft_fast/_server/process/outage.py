@@ -4,8 +4,6 @@ The node first warns. Later it sends away the clients that wait for jobs or mess
 nodes may be going on without it, and those clients would never find out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

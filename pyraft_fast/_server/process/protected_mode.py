@@ -6,8 +6,6 @@ without. With `--protected`, as in Redis' protected mode, clients from other hos
 as long as there is no password.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._config.address import OPTIONAL, is_loopback
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.process.startup import host_of, resolve_host

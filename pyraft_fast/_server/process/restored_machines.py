@@ -18,8 +18,6 @@ A backup is a stream of items `(key, type code, value, deadline)`. An item with 
 begins a new store, and its key is that store's name. Redis' databases have numbers instead.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeAlias

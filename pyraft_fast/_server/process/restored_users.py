@@ -5,8 +5,6 @@ and was revoked since is valid again. Nothing shows that, because `default` goes
 password in the node's settings too. We cannot know which ones were revoked, so we name the users.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

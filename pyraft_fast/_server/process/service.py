@@ -14,8 +14,6 @@ A start goes through these steps:
     caught_up_changed   the node has caught up with the log, and so knows the current users
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Sequence

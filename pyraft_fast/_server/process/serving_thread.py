@@ -1,7 +1,5 @@
 """The thread that runs a node's serving loop, and the tests of who is calling."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

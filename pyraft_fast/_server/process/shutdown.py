@@ -18,8 +18,6 @@ A write is *sent* once the proposer has given it to consensus. It may then be co
 unsent writes can be refused as not executed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol
 

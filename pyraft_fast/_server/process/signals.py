@@ -4,8 +4,6 @@ Python runs signal handlers only in the main thread. A signal does not wake that
 arrives just before a sleep, or is delivered to another thread. So we sleep in short intervals.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

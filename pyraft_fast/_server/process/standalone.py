@@ -3,8 +3,6 @@
 A node inside a user's program does neither, because that process is not ours to change.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

@@ -5,8 +5,6 @@ for mistakes that would otherwise show only later: a mistyped id starts an empty
 loopback address leaves a node that no other host can reach.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os

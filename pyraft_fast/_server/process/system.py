@@ -4,8 +4,6 @@ A node reaches clocks, random numbers and the disk through a `System`, so that t
 replace them and run a whole cluster from one seed. `OS` is the real one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

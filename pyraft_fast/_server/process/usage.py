@@ -4,8 +4,6 @@ The status page, the metrics and the probes (`_server.web`) run in another threa
 figures through `EngineStatus.observe`, which calls `gather` in the serving thread.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Container, Iterable, Mapping

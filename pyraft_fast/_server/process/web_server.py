@@ -8,8 +8,6 @@ parent may just as well be a test runner that has forked a server. So we take it
 if it has one of our listening sockets, and handles SIGTERM.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

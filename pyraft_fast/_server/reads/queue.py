@@ -19,8 +19,6 @@ running while the host is suspended. So a process that was paused errs on the sa
 A "group" in this module is never a Raft group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import threading

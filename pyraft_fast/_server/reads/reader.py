@@ -13,8 +13,6 @@ A wrong guess costs an extra round, so each command keeps a score. We sample its
 a row were no-ops, and then treat all as no-ops. Each wrong guess cancels 16 right ones.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._commands import running_loop

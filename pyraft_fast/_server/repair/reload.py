@@ -19,8 +19,6 @@ A `Stuck` note soon expires, so each `poll` repeats ours. It has the entry, an a
                     has never run the entry (`may_take_new_code`)
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Callable, Iterable

@@ -12,8 +12,6 @@ and stands still until it has loaded them (`reload`). Snapshots carry the digest
 a wrong source show up as another difference.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from itertools import starmap

@@ -1,7 +1,5 @@
 """The subsystem that knows what commands mean, and which of them this program can run."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from pyraft_fast._commands.spec import Commands

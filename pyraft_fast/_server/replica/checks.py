@@ -1,7 +1,5 @@
 """The subsystem that notices when this node's results differ from others', or from a first run."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from pyraft_fast._ipc.pipe import Ready

@@ -1,7 +1,5 @@
 """The subsystem that knows this node's standing: its role, the time, and whether it may serve."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from pyraft_fast._ipc.pipe import RoleStatus

@@ -1,7 +1,5 @@
 """Looks after the data in the background: long jobs, packing, and full checks."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

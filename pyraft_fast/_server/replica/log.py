@@ -1,7 +1,5 @@
 """The subsystem that makes the data from the log and snapshots, and snapshots from the data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol, cast
 

@@ -1,7 +1,5 @@
 """The subsystem that runs the writes of machines, and deals with calls that hang or crash."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

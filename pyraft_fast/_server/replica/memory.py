@@ -1,7 +1,5 @@
 """The subsystem that removes keys when they expire, or when memory is full."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._server.memory.eviction import Evictor

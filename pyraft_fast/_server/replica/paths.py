@@ -1,7 +1,5 @@
 """The subsystem that holds this node's reads and writes until they can be answered."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from pyraft_fast._ipc.pipe import Ready

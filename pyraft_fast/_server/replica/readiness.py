@@ -15,8 +15,6 @@ In a status, `last` is the end of this node's log, `stable` the last entry on it
 its commit index. `wal.groups` counts the finished writes to the log file.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final
 

@@ -14,8 +14,6 @@ A replica's life
 6. To stop, the owner calls `begin_leaving`, and then `retire`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

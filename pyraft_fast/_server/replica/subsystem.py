@@ -1,7 +1,5 @@
 """What all subsystems of a replica share, and the rare events that reach them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Any, NamedTuple

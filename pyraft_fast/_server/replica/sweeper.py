@@ -7,8 +7,6 @@ A command should time out only if the cluster makes no progress. So its time sta
 node was itself held up, as by a slow handler, or is working through a backlog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

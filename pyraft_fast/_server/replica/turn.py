@@ -13,8 +13,6 @@ This module is compiled, and many of the replica's parts are not. So it calls th
 shows that they have work. A turn for a lone SET then runs no interpreted code.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any, Final
 

@@ -29,8 +29,6 @@ From the owner:
     ended STATUS REASON             the node has failed or was shut down, and stays down
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

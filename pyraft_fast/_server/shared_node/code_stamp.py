@@ -9,8 +9,6 @@ worker, since a reload ends it anyway. A dedicated process outlives reloads, and
 `.env` or settings file forever. So it also records the files that it reads, in `LoadedFiles`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

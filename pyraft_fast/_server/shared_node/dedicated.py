@@ -12,8 +12,6 @@ JSON. There are two cases:
   successor reports IMPORTED, and takes the lock once its predecessor hangs up.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import json

@@ -21,8 +21,6 @@ even if it is deleted, and so does a listed folder that gains a file. A node's s
 import is exempt, since data files are no part of a release.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -5,8 +5,6 @@ program that was given the same folder by mistake should get an error. To tell t
 process finds the pid of its server's first process, such as gunicorn's master, and they compare it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

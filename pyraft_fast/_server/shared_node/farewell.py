@@ -9,8 +9,6 @@ release would replay those with its changed code. Further writes of handlers wou
 snapshot, so they wait until the server has had time to end.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from typing import Final

@@ -5,8 +5,6 @@ worker's `start` blocks until it is greeted. So the greeter accepts its connecti
 the node is not ready. When the real owner listens, the greeter hangs up, and the workers reconnect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any

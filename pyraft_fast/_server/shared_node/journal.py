@@ -16,8 +16,6 @@ new copy if the state changes as a whole, as through a snapshot or a migration. 
 it falls too far behind, so that a slow client cannot fill the owner's memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from itertools import islice

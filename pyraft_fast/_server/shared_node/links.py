@@ -12,8 +12,6 @@ the first one counts: a read that waits again gets no more time.
 Methods return errors instead of raising them, and run in the relay loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from typing import Any, TypeAlias

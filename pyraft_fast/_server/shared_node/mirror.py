@@ -7,8 +7,6 @@ unchanged.
 The owner's `journal` sends a copy, and then the changes. All of this runs in the relay loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -12,8 +12,6 @@ The owner detects only newer releases, so an old worker has to remember that it 
     owner B, release 2   replaces A, and admits us. We answer its status with `superseded`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._server.shared_node import family

@@ -8,8 +8,6 @@ worker hands the node over as soon as a client has newer code. A dedicated proce
 `Succession`, and until it is replaced, tells newer workers that the node is not ready.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -14,8 +14,6 @@ process usually runs none of our code. This *pin* is therefore a temporary file.
 delete it when the server ends, so the next server does that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

@@ -8,8 +8,6 @@ The result may still differ, for example if the worker has added a handler in a 
 `check_node` looks for that. After NotImportable, the worker runs the node itself.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import pkgutil

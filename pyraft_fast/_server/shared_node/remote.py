@@ -8,8 +8,6 @@ current *link* (see `links`), which leads to the mirror, or to our own node afte
 `RemoteNode` outlasts its links, so a waiting read survives a change of owner.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

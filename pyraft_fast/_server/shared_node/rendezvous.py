@@ -8,8 +8,6 @@ The sockets need no password, because only the user who runs the node can open t
 can read the node's files anyway.
 """
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import errno

@@ -14,8 +14,6 @@ A forked child of a process that had started the node is a client from its first
 takes over, since it has inherited the node in whatever state the fork found it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

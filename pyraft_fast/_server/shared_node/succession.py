@@ -20,8 +20,6 @@ Some environment variables, such as a worker's number, differ within one release
 *worker variables*, and ignore them for as long as the workers disagree on them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import threading

@@ -5,8 +5,6 @@ newer snapshots replace it. Pieces are read on request, so a slow client costs n
 is closed after a minute without a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

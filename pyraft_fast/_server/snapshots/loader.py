@@ -4,8 +4,6 @@ Loading a large snapshot takes seconds, during which clients must still get thei
 `Applier.load` does the work as a generator, and this module decides when to pause it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -19,8 +19,6 @@ One slow command or large batch can pass all these points at once. So a node als
 second for each node whose point comes before its own: c starts at once, b after 1 s and a after 2.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ Nothing of this is logged, because nodes never compare their stored answers. A p
 interrupted leaves a valid folder, and can simply be started again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator
 from typing import Any, Final

@@ -4,8 +4,6 @@ Neither bytes nor commands tell that: one RESTORE or script can cost as much as 
 statistics of `INFO commandstats` do, at no cost to the hot path.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._ipc.system import System

@@ -16,8 +16,6 @@ lost: the log is kept, and the snapshot is retried later. A child that hangs (se
 is killed, and the snapshot normally starts again at once; see `_stalled`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

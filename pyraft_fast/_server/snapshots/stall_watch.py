@@ -4,8 +4,6 @@ A fork copies all locks, but not the other threads that hold them (`_runtime.for
 could not tell such a deadlock from a large snapshot, so we measure how long the child sleeps.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Once a snapshot counts, the log before it may be deleted. Damage must therefore 
 not at the next restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -7,8 +7,6 @@ The next leader waits for that, or for the lock to expire by the log's clock.
 Do not rename this module: the path of `Held` is part of the fingerprints that nodes compare.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pyraft_fast.machines._classes.machine import Machine, write

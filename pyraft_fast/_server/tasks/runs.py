@@ -3,8 +3,6 @@
 A task that raises is logged and restarted with exponential backoff. A task that returns is done.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import signal

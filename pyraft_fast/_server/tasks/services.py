@@ -1,7 +1,5 @@
 """Runs a node's services: parts of the program that live on every node, such as a port."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Coroutine, Mapping, Sequence

@@ -9,8 +9,6 @@ own, even if this node is cut off.
     claim asked   renewal asked ...    no answer: cancel     the lock expires, others may begin
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import threading

@@ -12,8 +12,6 @@ These guards are for mistakes and retries. Commands are trusted code, and there 
 - Suspicion is by command, so three commands that share a bad helper can cost three nodes.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import traceback

@@ -20,8 +20,6 @@ forced transfer triples the *patience* of all nodes, the factor on the time that
 answer, until the write gets through. It is back to 1 after a few calm seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

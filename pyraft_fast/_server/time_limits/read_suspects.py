@@ -8,8 +8,6 @@ that.
 Unlike with writes, other calls of the command go on, since that node may just have been frozen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Any, Final, NamedTuple

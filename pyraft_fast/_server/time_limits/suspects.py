@@ -11,8 +11,6 @@ callers often come back with other arguments. Timers that run the command count 
 None of this is in the log, so nodes may know different suspects. This module does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -12,8 +12,6 @@ A trial may take as long as the write's time limit, and other writes cannot wait
                    child goes on, and the call's next attempt gets the verdict
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -10,8 +10,6 @@ that is a write, the other nodes get no BUSY notes, and take over.
 A command's time starts over when a debugger lets it go on.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import traceback

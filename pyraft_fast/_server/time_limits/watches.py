@@ -14,8 +14,6 @@ field, and then looks at the other's:
 At least one of them sees the other. `disarm` waits for the lock, and catches the exception.
 """
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections.abc import Callable, Iterable

@@ -31,8 +31,6 @@ From level 8 on (GROUPED_HANDLERS), a version also has a `layout`, which `is_sam
 which arguments are data keys, so that a sharded cluster can route the command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar

@@ -1,7 +1,5 @@
 """Tells the other nodes what this program can run, and keeps track of what theirs can."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Final

@@ -18,8 +18,6 @@ Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.o
 step 2 if a repair replaces this node's data (`repair`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -10,8 +10,6 @@ the agreed version in only three cases:
 In the last two, it still stalls if an entry's outcome differs from that of the first run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 Writes wait until the cluster has risen to `LEVEL_MIN`, and `why_too_old` says what holds that up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What this package needs from the rest of the serving process."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 

@@ -7,8 +7,6 @@ Each member announces itself every second. How long that stays valid depends on 
 - Its clock and memory use count for REPORT_SECONDS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -11,8 +11,6 @@ If an entry needs a version that is not among them, applying it raises `CannotAp
 We compute all four fingerprints of a version, since the cluster may be at any level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 

@@ -10,8 +10,6 @@ writes. They do so every second, and at once after a change. `PeerReleases` comp
 (`machines._versions.outlines`). A cluster with one release sends none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

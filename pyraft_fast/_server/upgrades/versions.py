@@ -1,7 +1,5 @@
 """Keeps announcing, agreeing and choosing in step, and admits new writes of the program."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

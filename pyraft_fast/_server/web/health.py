@@ -1,7 +1,5 @@
 """Says in a sentence how the cluster is doing, as far as one node can tell."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

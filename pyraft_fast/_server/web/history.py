@@ -1,7 +1,5 @@
 """Keeps the last five minutes of rates and latencies, so that the page can show them at once."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Container, Mapping, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Fills a page of keys from the short steps of a search that the serving thread runs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The rows of the page's table of members, from consensus and from the members' own cards."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

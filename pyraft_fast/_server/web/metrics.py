@@ -3,8 +3,6 @@
 Tests check docs/monitoring.md, the dashboard and the alerts against this table.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple

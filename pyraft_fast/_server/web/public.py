@@ -4,8 +4,6 @@ Any such text may quote a key, a value or an argument. It is replaced whole, by 
 and names from the program's source.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -11,8 +11,6 @@ messages and slow commands may quote data and arguments, so they need a user who
 log. No other route gets them (`public`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ipaddress

@@ -1,7 +1,5 @@
 """The data of the status page. Only `errors_of` may contain stored keys or values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

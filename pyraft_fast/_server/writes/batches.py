@@ -12,8 +12,6 @@ clients have timed out, so that resending all of them closes any gap in the sess
 Two of the classes are made by functions, which are cheaper than constructors in compiled code.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from pyraft_fast._native._entry import Batch, packb

@@ -10,8 +10,6 @@ out. Two limits prevent that:
   connections from adding writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import exp
 from typing import Final

@@ -43,8 +43,6 @@ Nothing is sent before `new_session` and `set_serving(True)`. The caller reports
 consensus.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterable

@@ -10,8 +10,6 @@ its session, or begins a newer one:
 This depends on the log alone, so every node skips the same entries, and resending is always safe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

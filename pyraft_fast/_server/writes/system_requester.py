@@ -1,7 +1,5 @@
 """The requester of a system command, for which no client waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyraft_fast._server.dispatch.requester import Requester

@@ -13,8 +13,6 @@ deleted user could hold locks for ever. So a connection that resumes a session i
 for anything before its login, even a ping, and as soon as the session's timeout has passed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -9,8 +9,6 @@ leader needs all identities for its checks, and the client's node fills in `auth
 also works while the leader has an earlier release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ fails must undo only itself. So an editor collects the changes, and the machine 
 end. Checks come in ZooKeeper's order, so that a request with two flaws gets the same error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`pyraft-fast import zk://HOST:PORT`: copies the tree of a ZooKeeper that nobody writes to."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -5,8 +5,6 @@ ZooKeeper's order for free: a notification is sent in the same step that makes i
 and a watch is set in the same step that sends the reply.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, Callable, Iterator
 from typing import Any, Final

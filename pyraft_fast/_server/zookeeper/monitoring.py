@@ -1,7 +1,5 @@
 """The four-letter words. Monitors parse them by their form, so lines keep ZooKeeper's order."""
 
-from __future__ import annotations
-
 import math
 import os
 import time

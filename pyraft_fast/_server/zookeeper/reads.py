@@ -3,8 +3,6 @@
 Each function parses the rest of its request, and returns the body of the reply or raises Refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

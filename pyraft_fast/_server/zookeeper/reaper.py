@@ -5,8 +5,6 @@ Each node counts it from zero in every term, and only while it knows a leader. T
 first. The others step in a little later, since the leader may have no ZooKeeper port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 Node(..., machines=[Tree], services=[Server(2181)])
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource

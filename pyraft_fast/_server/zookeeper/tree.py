@@ -4,8 +4,6 @@ Its commands trust their arguments, such as a client's identities. So they are `
 program can call them, and Redis clients cannot. The exception is `load`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 

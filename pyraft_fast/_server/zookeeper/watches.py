@@ -1,7 +1,5 @@
 """Notifies clients of changes. Watches belong to a connection, and end with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import IntEnum
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ A frame is a length and a body. Numbers are big-endian, and strings, buffers and
 their length, which is -1 for null. Parsers raise `Malformed` for anything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import IntEnum
 from struct import Struct

@@ -1,7 +1,5 @@
 """A znode, and ZooKeeper's rules for paths and access control lists."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -4,8 +4,6 @@ Each type is fast where Redis promises to be, and behaves like its Python counte
 handlers. No order depends on hash randomisation. A hash is a plain `dict`.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._store.types.hashes import ExpiringHash
 from pyraft_fast._store.types.lists import RedisList
 from pyraft_fast._store.types.long_lists import LongList

@@ -1,7 +1,5 @@
 """Sorted ids, stored in blocks so that a change in the middle moves only a few of them."""
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_left, bisect_right
 from typing import Any, Final

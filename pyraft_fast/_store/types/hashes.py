@@ -3,8 +3,6 @@
 Deadlines are as for keys: positive on the log's clock, negative on the wall clock (`state.store`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 

@@ -5,8 +5,6 @@ It is a deque with the rest of the `list` interface added: slices, slice assignm
 Elements added from a built-in set are sorted, so their order does not depend on the hash seed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, SupportsIndex

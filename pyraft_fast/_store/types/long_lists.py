@@ -7,8 +7,6 @@ its elements cannot be packed. A packed element costs its length plus one byte.
 Handlers see a RedisList. Digests and snapshots do not distinguish the two either.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Reply types for pairs: members with scores, fields with values, and results by key."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 from typing import Any, ClassVar

@@ -5,8 +5,6 @@ one into the gap, so picking a random member is a single lookup. The order is pa
 nodes that ran the same operations have the same order, and snapshots preserve it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, MutableSet, Set
 from typing import Any, ClassVar, TypeVar
 

@@ -8,8 +8,6 @@ blocks. Block boundaries are therefore part of the state, and the same on every 
 decides where a block ends, and `_native._streams` stores the blocks.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The value type of the tree commands: a dict subclass, so that TYPE and TLS can tell it apart."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

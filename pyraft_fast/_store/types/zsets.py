@@ -4,8 +4,6 @@ A compiled sorted list (`_ranks`) provides ranks and ranges, and a dict provides
 of a reply depends only on the contents, never on the order of the dict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from pyraft_fast._native._ranks import Ranks

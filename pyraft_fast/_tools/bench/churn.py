@@ -1,7 +1,5 @@
 """A store of sessions: keys with deadlines that come and go, while their number stays the same."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Measurements other than rates. Each takes one freshly started server, and records its figures."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import multiprocessing

@@ -5,8 +5,6 @@ and replies are not parsed. Each connection reads one reply properly and counts 
 from then on the same number of lines means another reply.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

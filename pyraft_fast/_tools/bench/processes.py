@@ -1,7 +1,5 @@
 """Start, observe and stop processes. Only those that were started here get signals, by pid."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

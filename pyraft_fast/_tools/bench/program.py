@@ -1,7 +1,5 @@
 """A program with a node inside, which times its own calls when asked on its input."""
 
-from __future__ import annotations
-
 import json
 import sys
 from functools import partial

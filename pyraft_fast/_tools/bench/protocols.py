@@ -1,7 +1,5 @@
 """Just enough of RESP2 and of etcd's JSON gateway to send requests and recognize their replies."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

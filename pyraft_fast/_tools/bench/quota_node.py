@@ -1,7 +1,5 @@
 """A node with the logic of the scripts in `workloads`, as handlers and as a machine."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast import Machine, raft, write

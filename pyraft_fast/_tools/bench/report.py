@@ -1,7 +1,5 @@
 """A session's figures as Markdown, as JSON and as a page with bar charts."""
 
-from __future__ import annotations
-
 import dataclasses
 import html
 import itertools

@@ -4,8 +4,6 @@ Servers run on free loopback ports in a temporary folder. They are stopped and t
 even after Ctrl-C, and the figures so far are still printed.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """The kinds of server that can be measured. None of the foreign ones is a dependency."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

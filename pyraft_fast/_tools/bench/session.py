@@ -1,7 +1,5 @@
 """One run of the benchmark: it starts servers, measures them in turn, and keeps the figures."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import itertools

@@ -1,7 +1,5 @@
 """A program whose machine holds many pydantic models, with three indexes."""
 
-from __future__ import annotations
-
 import random
 import time
 from datetime import datetime, timedelta, timezone

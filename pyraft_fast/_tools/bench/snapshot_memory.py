@@ -1,7 +1,5 @@
 """Measures how much memory a snapshot adds at its peak, for each type of data."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

@@ -1,7 +1,5 @@
 """The suites: their measurements, and the servers that they run on."""
 
-from __future__ import annotations
-
 import dataclasses
 import importlib
 from collections.abc import Callable, Sequence

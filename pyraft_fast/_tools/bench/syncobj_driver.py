@@ -9,8 +9,6 @@ give it the settings that suit each load, and its most durable storage: a journa
 through a memory map and does not sync.
 """
 
-from __future__ import annotations
-
 import json
 import queue
 import random

@@ -1,7 +1,5 @@
 """The requests that can be measured, and the shape of a load."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import shlex

@@ -1,7 +1,5 @@
 """`pyraft-fast dev`: runs a cluster in one terminal, and reloads it when its program is saved."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

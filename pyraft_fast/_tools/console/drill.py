@@ -4,8 +4,6 @@ Its data are production's, so the node gets `--drill`. It works on a copy, which
 the user starts over.
 """
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Sequence

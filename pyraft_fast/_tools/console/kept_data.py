@@ -4,8 +4,6 @@ One of three nodes is no majority. So it runs on a copy, which is made a cluster
 `recover`. The kept files stay as they are, and the three can use them again.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 from pathlib import Path

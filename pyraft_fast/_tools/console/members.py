@@ -1,7 +1,5 @@
 """The processes of `pyraft-fast dev`: their ports, flags and output."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """How far back a restore reaches, for `pyraft-fast status`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
 from typing import Any

@@ -4,8 +4,6 @@ The nodes report the modules that they import. So there are few files to poll, a
 a client's script restarts nothing. Polling by path also follows editors that save by renaming.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import json

@@ -1,7 +1,5 @@
 """`pyraft-fast state`: prints the state of a typed machine."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """`pyraft-fast status`: a cluster's members, groups and machines, as a small table."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -5,8 +5,6 @@ commands, so none needs to run again under the edited code. For nodes that were 
 see `Chooser.set_comparing` and `ApplyStall.may_take_new_code`.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 import signal

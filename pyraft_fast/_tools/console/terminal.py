@@ -1,7 +1,5 @@
 """The terminal of `pyraft-fast dev`, which the nodes, a debugger and `dev` itself share."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

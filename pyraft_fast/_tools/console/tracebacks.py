@@ -1,7 +1,5 @@
 """Makes the tracebacks in a node's output begin in the user's code."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

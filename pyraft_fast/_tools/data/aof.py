@@ -8,8 +8,6 @@ Since Redis 7, an AOF is a folder with a base file, increments and a manifest th
 Older versions write a single file: commands in RESP, optionally after an RDB preamble.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ A conditional write is logged only if it took effect, so conditions can simply b
 without an equivalent are left as they are, and fail when they are replayed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

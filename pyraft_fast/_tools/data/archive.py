@@ -14,8 +14,6 @@ Files from release 0.9 have no outcomes. That release can still read ours, becau
 whatever follows the last entry.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -4,8 +4,6 @@ The archiver keeps running through outages and gaps, so a live process is no pro
 archive. These two gauges give operators something to alert on.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

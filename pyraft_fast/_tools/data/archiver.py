@@ -30,8 +30,6 @@ We wait out a full disk, and an outage of a cluster that has answered before. If
 does not continue ours, we stop, because an archive must never mix two histories.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import math

@@ -7,8 +7,6 @@ object's field by its name, and a parameter by its position, as in "desk.login 2
 argument of `login`. Fields whose names look secret are hidden too.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from functools import cached_property

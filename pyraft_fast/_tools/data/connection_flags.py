@@ -1,7 +1,5 @@
 """The flags and passwords with which these commands connect to a cluster."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import re

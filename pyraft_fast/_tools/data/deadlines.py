@@ -4,8 +4,6 @@ A remaining time would not do: it is out of date when it reaches the cluster, an
 every *round*, or pass of `import --follow` over the keys. An untouched key would look changed.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A download goes to a temporary file first, so that a failure leaves an earlier b
 name intact. Only the owner may read the files, since they hold all of the cluster's data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

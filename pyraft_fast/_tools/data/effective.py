@@ -15,8 +15,6 @@ The nodes decide with the data at hand, and we have only the log. So we leave ou
 the log shows that it was skipped. In doubt it is listed, and a write may then appear twice.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Final

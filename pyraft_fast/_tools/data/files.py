@@ -6,8 +6,6 @@ once to check it, and again to send its keys. An AOF is replayed in memory first
 A file has a `name` for messages, and a `path` to read, which differs if it had to be unpacked.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -7,8 +7,6 @@ The source decides who does the copying: `rounds` for a running Redis, `files` f
 A *round* is one pass over all keys of a running server. `--follow` repeats it until Ctrl-C.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -5,8 +5,6 @@ new snapshot makes the archive usable again. Reading every file at each inspecti
 slow, so results are cached until a file changes, or for an hour.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import deque

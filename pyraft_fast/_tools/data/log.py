@@ -5,8 +5,6 @@ shows commands as clients sent them, without our wrappers and without secrets, a
 entries that the nodes skipped. It also reports gaps and damage, which makes it an archive's check.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

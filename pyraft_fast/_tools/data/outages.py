@@ -4,8 +4,6 @@ A client retries in silence while a group is down, so a long backup or import wo
 hang. The other groups know which one is down, and a background thread asks them once a second.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable

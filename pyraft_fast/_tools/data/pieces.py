@@ -17,8 +17,6 @@ here are consumer groups: [name, last id, entries read, consumers, pending]. The
 lists, with a name and a time for each consumer, and five numbers for each pending entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import length_hint
 from typing import Any, Final

@@ -4,8 +4,6 @@ Each node does its own work (`_server.snapshots.purge`). This command finds the 
 them take turns, so that their snapshots do not need memory at the same time. It keeps no state.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

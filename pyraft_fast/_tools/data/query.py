@@ -4,8 +4,6 @@ A `Client` hides failures by moving to another node. Tools such as `status` must
 answered, and must report a silent one promptly. Each request here opens its own connection.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 from typing import Any, Final

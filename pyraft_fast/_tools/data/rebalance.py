@@ -5,8 +5,6 @@ move the keys themselves (`_server.groups`). This command only plans the moves, 
 a time, and waits. It keeps no state, so a second run plans from wherever the slots are then.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

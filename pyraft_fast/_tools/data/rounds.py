@@ -10,8 +10,6 @@ A key is removed only if the source answers EXISTS with 0. SCAN alone proves not
 Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple

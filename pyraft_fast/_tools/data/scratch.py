@@ -5,8 +5,6 @@ keys, a second import would repeat every INCR, and a key whose deadline was exte
 file would expire halfway through. Here the clock stands at 0, so nothing expires during the replay.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final

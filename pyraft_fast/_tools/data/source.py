@@ -4,8 +4,6 @@ Unlike our `Client`, it follows no redirections and never retries. Replies stay 
 pipeline returns errors as values, so that one unreadable key does not end the import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

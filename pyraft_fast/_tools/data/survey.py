@@ -5,8 +5,6 @@ client goes with the majority of the nodes. A backup must not guess, since it co
 cluster and report success. So we ask every node, and let the operator decide if they disagree.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from concurrent.futures import ThreadPoolExecutor

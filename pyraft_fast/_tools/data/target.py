@@ -12,8 +12,6 @@ handler has stored. Redis' format would turn the 250 into text, so such a value 
 of its own.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from itertools import count

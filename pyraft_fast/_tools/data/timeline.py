@@ -6,8 +6,6 @@ snapshot's header has the shift of its time. `log` and `restore` both use this m
 that one prints means the same to the other. It also finds what they need to know about gaps.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

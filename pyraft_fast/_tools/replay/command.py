@@ -1,7 +1,5 @@
 """The command line of `pyraft-fast replay`."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Sequence
 from typing import Final, TextIO

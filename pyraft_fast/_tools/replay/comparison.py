@@ -21,8 +21,6 @@ three queries replay the log from a starting point up to an index:
     state       returns blocks with a checksum for every key, after a replay
 """
 
-from __future__ import annotations
-
 import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator

@@ -9,8 +9,6 @@ descend to the first element that differs, and the report shows only that:
 Control characters in user data are escaped, so they cannot affect the terminal.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime, timezone

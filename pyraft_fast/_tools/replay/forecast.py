@@ -9,8 +9,6 @@ the new program *offers*. For machines, we show the plan of each class that take
 (`machines._versions.plan`), and then read every value with the newest one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress

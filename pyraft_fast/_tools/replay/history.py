@@ -12,8 +12,6 @@ Without it, a log that has lost its end would look complete. `synced_offset` and
 it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

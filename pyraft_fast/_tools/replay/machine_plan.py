@@ -6,8 +6,6 @@ seats: version 1 -> 2
   seats[].buyer   new              starts as null
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ and every bill then comes out at the default rate. Only the recorded *outcomes* 
 digests of each entry's effect, which a node writes beside its log (`_server.digests.outcomes`).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 

@@ -18,8 +18,6 @@ since. A node must not run the log through edited code, or skip a command, becau
 then differ from the others'. A replay carries on in both cases, and lists them in its summary.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

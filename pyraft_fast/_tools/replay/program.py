@@ -7,8 +7,6 @@ We fork, so the child inherits the `History` with its open files. That is safe b
 has neither threads nor a node. The program's output is kept, and shown if it exits too early.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pkgutil

@@ -4,8 +4,6 @@ The report has a summary, examples for each command name, and a list of what was
 list keeps "Nothing differs" from promising more than the files could show.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -6,8 +6,6 @@ being unpacked. An unmatched key is kept only until it turns up on the other sid
 grows with the differences and not with the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import zip_longest
 from typing import Any, Final, TypeAlias

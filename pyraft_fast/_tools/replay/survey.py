@@ -4,8 +4,6 @@ The class that stored the data may be gone, so we walk them by the catalog's des
 type. That also finds the keys of a record that no class declares.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

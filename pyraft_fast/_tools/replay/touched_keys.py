@@ -5,8 +5,6 @@ not enough here: machines keep their state in named databases, and a command can
 them, or create one. This module starts and stops all trackers together, and merges their notes.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._base.thresholds import thresholds

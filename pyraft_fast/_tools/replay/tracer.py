@@ -7,8 +7,6 @@ There is an observer for each pass of `comparison`. `Checksums` reduces every co
 which show where two programs differ. `Trace` then records just those places in full.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ A call travels as a list of words. So each parameter needs a fixed position, and
 word is parsed.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from itertools import pairwise

@@ -7,8 +7,6 @@ is inherited past a version, or the members of one of its enums have been renumb
 In this module, `name` is the command's attribute in its class.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias

@@ -10,8 +10,6 @@ A misplaced converter would never run, and the data would stay unconverted. So w
 those that no class has claimed.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable

@@ -5,8 +5,6 @@ would be a hundred times too high. So we leave out the converters that a class i
 earlier versions, and warn about those that it seems to have copied from them.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import ChainMap
 from collections.abc import Callable, Collection, Iterator

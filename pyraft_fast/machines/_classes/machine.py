@@ -18,15 +18,13 @@ them that `node[Orders]` is the class itself, and that a `Command` returns an `A
 looked up on the class.
 """
 
-from __future__ import annotations
-
 import inspect
-import random
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from copy import deepcopy
 from datetime import datetime, timedelta, timezone
 from functools import cached_property, lru_cache, partial, wraps
+from random import Random
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -306,7 +304,7 @@ class Machine:
     _fields: StoredFields
     if TYPE_CHECKING:
         _shape: ClassVar[DeclaredParts]  # `shape_of` sets it
-    _random: Callable[[], random.Random]
+    _random: Callable[[], Random]
     _others: Callable[[type[Machine]], Machine]
     _is_drill: bool  # the node has `--drill`, so ready-made machines hand out no work
 
@@ -373,7 +371,7 @@ class Machine:
         return _time_at(self._work.moment_us())
 
     @property
-    def random(self) -> random.Random:
+    def random(self) -> Random:
         """A random generator. In a test cluster, it gives the same numbers in every run."""
         return self._random()
 

@@ -7,8 +7,6 @@ A client uses its `Method` to turn `orders.add("a", amount=3)` into the words
 ["orders.add", "a", 3]. A node uses it to parse those words, and to call the function with them.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import defaultdict
 from collections.abc import Callable, Mapping

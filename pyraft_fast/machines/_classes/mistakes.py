@@ -3,8 +3,6 @@
 A list without an annotation, for example, works on one node, but no other node sees its changes.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import deque
 from collections.abc import Callable

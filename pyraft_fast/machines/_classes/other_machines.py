@@ -5,8 +5,6 @@ checked, a read changes nothing, and a write that raises is undone even if its c
 `Savepoint` does the undoing.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import Counter
 from collections.abc import Iterator, KeysView, ValuesView

@@ -14,8 +14,6 @@ Nothing is stored before the outer command ends. So we need only restore each st
 which has the command's pending changes and decoded objects.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Callable

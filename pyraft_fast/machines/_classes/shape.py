@@ -5,8 +5,6 @@ class. Inspection also changes the class: each field that is not a dict becomes 
 reads the stored value.
 """
 
-from __future__ import annotations
-
 import inspect
 import threading
 import zlib

@@ -8,8 +8,6 @@ A field has an `attribute` in its class, and a `name` under which it is stored. 
 renaming, as in `total: Annotated[int, Stored(name="sold")]`. `where` names a field for errors.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import re

@@ -7,8 +7,6 @@ are converted when the timer is set, when a migration converts it, and again whe
 In this module, `command` is a write's attribute in its class, and `words` are only the arguments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

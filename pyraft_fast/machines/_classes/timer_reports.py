@@ -7,8 +7,6 @@ Holds are stored outside the table, and ALL stands for a hold on every timer.
 `commands_in`, these functions must run inside a command.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Container, Iterator

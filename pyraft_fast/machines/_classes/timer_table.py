@@ -18,8 +18,6 @@ run after 900 seconds, so it saves that difference as its `clock`. If the differ
 an hour, `due_time` adds an hour to the stored time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime, timedelta, timezone
 from functools import partial

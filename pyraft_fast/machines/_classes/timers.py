@@ -5,8 +5,6 @@
 This module has the types that a program sees. `timer_table` stores the timers and runs them.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

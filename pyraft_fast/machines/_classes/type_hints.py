@@ -4,8 +4,6 @@ Each annotation is read twice: as a bare *hint*, such as `int`, and *annotated* 
 such as `Annotated[int, Gt(0)]`. Throughout, `where` names the annotation's place for errors.
 """
 
-from __future__ import annotations
-
 from typing import Any, get_type_hints
 
 from pyraft_fast.errors import ConfigError

@@ -5,8 +5,6 @@ may be one "clear". That is safe because a result is stored only in the state fr
 computed. The leader sees that state through an `Overlay`.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked

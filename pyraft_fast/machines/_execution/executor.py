@@ -11,8 +11,6 @@ Besides writes, the pipeline runs one command of our own, COMPUTED_STEP. That is
 step of a migration that puts a machine's next version in charge.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -3,8 +3,6 @@
 `_versions` imports this package, so we know its objects only by protocols.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 

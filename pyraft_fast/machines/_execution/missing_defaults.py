@@ -5,8 +5,6 @@ that in before a write is logged. It can still be missing if a migration has add
 That does no harm in a computed write, but it does in one that every node runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain, repeat
 

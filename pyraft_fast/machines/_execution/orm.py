@@ -3,8 +3,6 @@
 Django drops a broken connection at the end of a request, which the node's thread never has.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

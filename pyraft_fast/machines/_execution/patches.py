@@ -7,8 +7,6 @@ A patch is a list of pieces. Each is new text, or `[start, end]` for a slice of 
 1 is appended to the msgpack list [7, 7, ... 7], the patch is a new length, the old items, and 1.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from pyraft_fast._native._msgpack import shared_length

@@ -13,8 +13,6 @@ follow the word CODE, and are cached in the error's `_details`. An exception tha
 RaftException reaches its caller as the cause of a HandlerError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from base64 import b64decode, b64encode

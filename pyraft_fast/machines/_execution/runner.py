@@ -11,8 +11,6 @@ A write, a read and a dry run all take the same steps inside their transaction: 
 `call`, and `answer`, which turns the method's result into plain data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeAlias

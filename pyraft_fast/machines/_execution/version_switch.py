@@ -8,8 +8,6 @@ A Python caller pins a command's name to the first version in which the command 
 meaning, as in "orders.add@2".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ A machine's feed mixes all fields, so its keys and values are untyped. This is t
 `node.changes(Shop).of(lambda shop: shop.orders)`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar

@@ -11,8 +11,6 @@ a log entry and a change within it, and is valid on every node.
 Nothing is buffered until the first reader arrives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary, ref

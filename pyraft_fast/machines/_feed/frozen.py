@@ -4,8 +4,6 @@ Stored values are immutable, so the serving thread only copies references to the
 work, building dicts and decoding values, is done later in the readers' threads.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

@@ -4,8 +4,6 @@
 which has the entries, and remembers the warnings that it has logged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any

@@ -5,8 +5,6 @@ codecs, so a field that is missing or has no order is refused before any data ex
 the path, a codec's `infos` are msgspec's descriptions of the types that it allows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network

@@ -7,8 +7,6 @@ An unreadable item or a failing property must not keep a log entry from being ap
 note those here, and the commands that depend on them get the error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ of `_native._index`.
 A page's *cursor* names an entry by its fields' values and its item's name.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

@@ -10,8 +10,6 @@ Decoding runs the program's code while a log entry is applied, and must not fail
 `read` gives `...` for an unreadable part or field, since None is a valid value.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from decimal import localcontext
 from typing import Any

@@ -4,8 +4,6 @@ The `Index` in a class body is only a declaration. For each node's machine, `Ind
 copy that is bound to that node's table. Its methods each build one `Query`, which does the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps

@@ -7,8 +7,6 @@ The base class has the entries of the committed items. A command needs three mor
 - `check` refuses a write that breaks a unique index. The transaction calls it before it commits.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

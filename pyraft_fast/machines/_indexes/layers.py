@@ -12,8 +12,6 @@ Layers stack. A write in the leader's pipeline sees the stored entries, a layer 
 flight, and a layer with its own changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final, Protocol
 

@@ -8,8 +8,6 @@ the last one. The table reports those that are set or removed. Nothing reports a
 a `FieldWatch` looks for those.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._watch import FieldWatch

@@ -4,8 +4,6 @@ For an index over "address.city", a stored user becomes {"address": {"city": "Bo
 quicker than decoding the whole user, and works even if another field is unreadable.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast.machines._values.codecs import Choice, Codec, ItemsCodec, RecordCodec

@@ -8,8 +8,6 @@ A failing property must not stop the log, so here it only leaves its item out of
 `Indexer.check` refuses a write that would introduce such a failure.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import lru_cache
 from typing import Any, get_type_hints

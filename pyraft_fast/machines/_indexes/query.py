@@ -11,8 +11,6 @@ one call, so the layers that its constructor picks are up to date.
 The *subscript*, here "ann", fixes the first fields, and the *bounds* limit the next ones.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final

@@ -5,8 +5,6 @@ Here too, the attribute names the new dict for the rest of the command. The stor
 new items only when the command has returned.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from copy import deepcopy

@@ -12,8 +12,6 @@ would be lost with the next leader. So there are three rules:
   gets a warning if it was set through the class.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Hashable

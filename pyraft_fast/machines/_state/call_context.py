@@ -6,8 +6,6 @@ than a short method does. So the next call gets the same one, if all of its byte
 Any change shows there: `getcontext().prec = 3`, or the flag that an inexact division sets.
 """
 
-from __future__ import annotations
-
 import decimal
 from contextvars import Context
 from typing import Final

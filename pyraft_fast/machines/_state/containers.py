@@ -4,8 +4,6 @@ Each is a `StoredDict` with the methods of the declared class. So `self.votes["a
 item, and not the whole Counter.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from copy import deepcopy

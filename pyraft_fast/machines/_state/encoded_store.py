@@ -8,8 +8,6 @@ A command's changes, which the base class `WriteSet` holds, reach the store in o
 No types are needed for that, so a node can apply the log even if its program lacks the machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import filterfalse
 from typing import Any, Final

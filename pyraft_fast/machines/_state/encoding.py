@@ -18,8 +18,6 @@ In this module, `before` is the stored value from which `value` was decoded, or 
 has assigned `value`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

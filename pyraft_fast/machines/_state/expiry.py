@@ -9,8 +9,6 @@ removes it:
 Either way that is a guess, so the author gets a warning that recommends `Table.set`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from datetime import date, timedelta
 from enum import Enum

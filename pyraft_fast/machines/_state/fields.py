@@ -4,8 +4,6 @@ They share one store, in which each is an item under the field's name. `self.rev
 descriptor in the class, which passes each access on to the machine's `StoredFields`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -7,8 +7,6 @@ that list would repeat the work for every call in it. But the list usually just 
     still in flight         C D      so we retire A and B, and keep the rest
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TypeAlias
 

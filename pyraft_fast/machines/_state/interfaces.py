@@ -4,8 +4,6 @@ Those packages import this one, so we know their objects only by protocols. Each
 class, which documents the methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Protocol, TypeAlias
 

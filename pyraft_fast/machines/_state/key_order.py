@@ -11,8 +11,6 @@ Working that out for each call would make `while self.jobs: self.jobs.popitem()`
 table creates a `KeyOrder` on first need, and tells it of each later change.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator
 from itertools import chain, islice, tee

@@ -9,8 +9,6 @@ Below level 7, other nodes may lack the conversions that `has_exact_values` enab
 there, to arrive at the same names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final, get_args, get_origin

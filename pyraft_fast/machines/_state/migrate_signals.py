@@ -4,8 +4,6 @@ The migration in `_versions` catches them. They must get past the program's `exc
 they derive from BaseException.
 """
 
-from __future__ import annotations
-
 
 class TooManyItems(BaseException):
     """`migrate` scans a table whose changes might not fit into one log entry.

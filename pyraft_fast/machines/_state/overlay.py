@@ -18,8 +18,6 @@ Indexes derive their own data from an overlay, and update it only when they are 
 calls `subscribe`, and gets a set in which we collect the names that it has yet to see.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any, Final

@@ -3,8 +3,6 @@
 They are declared as protocols, because the real classes are in `_classes`, which imports us.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import ClassVar, Protocol
 

@@ -8,8 +8,6 @@ A running command asks `transaction.rules`. The level may have changed since the
 so code that also runs between commands asks `transaction.current_rules()`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 

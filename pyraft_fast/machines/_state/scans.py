@@ -8,8 +8,6 @@ until the command is done:
     in_order        those, corrected by a `KeyOrder` for the command's own changes
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyraft_fast._output.loggers import get_logger

@@ -5,8 +5,6 @@ which it was added. All spellings of a key share a *canonical* name, and we map 
 which are in use: in the store, in the changes in flight, and in the running command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

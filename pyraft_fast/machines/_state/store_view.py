@@ -10,8 +10,6 @@ Each access is reported to whichever of these exist:
     own_changes, key_order   so that the command's queries and loops see its changes
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -8,8 +8,6 @@ A plain assignment does not say whether an item keeps its deadline, so `_assign_
 It must know if the command has read the item, which the lookups note in `read_names`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta

@@ -13,8 +13,6 @@ The runner of a command (`_execution`) makes these four calls. `commit` is not R
 comes later for captured changes.
 """
 
-from __future__ import annotations
-
 import decimal
 from collections.abc import Callable
 from operator import attrgetter

@@ -6,8 +6,6 @@ it sooner builds the rest. So the result of a write never depends on how far a n
 does the same, or gets TryAgain if the table is large.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final

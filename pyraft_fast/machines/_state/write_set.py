@@ -11,8 +11,6 @@ the command has returned, since it may still be changed in place:
 `settle` then adds the held values to `changes`, if they were assigned or their bytes differ.
 """
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from pyraft_fast._store.results import StoreChange

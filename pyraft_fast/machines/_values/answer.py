@@ -5,8 +5,6 @@ future, and decodes the result to the method's return type. It also helps to fin
 `await`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import warnings
 from collections.abc import Generator

@@ -9,8 +9,6 @@ the words of one parameter, and `CallIntake` those of a whole call. When the com
 function from `reading` turns each word into its value.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from itertools import chain, repeat

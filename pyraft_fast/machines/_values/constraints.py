@@ -8,8 +8,6 @@ Each object in the metadata is called a *marker* here. Those that none of msgspe
 and pydantic understands are ignored.
 """
 
-from __future__ import annotations
-
 import types
 import typing
 from collections import abc

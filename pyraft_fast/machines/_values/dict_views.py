@@ -7,8 +7,6 @@ kept. So a search through a million items does not hold them all. `_loop` has th
 `has_read_items` to tell it how the running command has used it.
 """
 
-from __future__ import annotations
-
 from collections.abc import ItemsView, Iterator, KeysView, ValuesView
 from itertools import islice
 from typing import Any, Protocol

@@ -9,8 +9,6 @@ Throughout, `given` is the program's value, and `back` is the result of encoding
 alternative that loses least.
 """
 
-from __future__ import annotations
-
 import inspect
 import itertools
 from collections import deque

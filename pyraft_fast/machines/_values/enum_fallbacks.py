@@ -10,8 +10,6 @@ fallback. So we merge three versions of the data:
     result   {"state": "returned", "count": 2}
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast.machines._values.plain import encode

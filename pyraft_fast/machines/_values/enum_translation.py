@@ -5,8 +5,6 @@ but `auto()` may have renumbered them, so PAID could come back as SHIPPED. We th
 name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, Flag
 from typing import Any, cast

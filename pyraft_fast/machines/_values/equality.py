@@ -5,8 +5,6 @@ holds a NaN, or its class has no `__eq__`. `differences` has a stricter comparis
 what has changed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Mapping

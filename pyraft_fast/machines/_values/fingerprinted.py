@@ -8,8 +8,6 @@ codecs: it includes enums, for example. Otherwise we take the record classes of 
 result must not change, or an unchanged program would look edited.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from functools import lru_cache

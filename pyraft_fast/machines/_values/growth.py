@@ -5,8 +5,6 @@ ITEM_BYTES_MAX. Tests with a few elements show neither problem. So when a write 
 LARGE_BYTES_MIN or more, we suggest a dict of the machine, whose items are stored one by one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final, get_args
 

@@ -5,8 +5,6 @@ and 3.10 leaves it as text. The type decides the stored bytes, and all nodes mus
 `resolve` gives the same result on every version.
 """
 
-from __future__ import annotations
-
 import sys
 import types
 import typing

@@ -13,8 +13,6 @@ model's codec then calls `derive_private`. `new_object` and `ModelMaker` create 
 fields without `__init__`. `new_object_with` is faster, since it takes over the given dict.
 """
 
-from __future__ import annotations
-
 import copy
 import operator
 import traceback

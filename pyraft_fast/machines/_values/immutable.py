@@ -6,8 +6,6 @@ a model may be hashed by its id, while its other fields change. Subclasses do no
 since they may add attributes.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

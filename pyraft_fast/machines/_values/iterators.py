@@ -6,8 +6,6 @@ iterator empty. This concerns even programs that pass lists, since pydantic turn
 iterator if a model declares an `Iterable`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice

@@ -5,8 +5,6 @@ meaning. To pydantic, Decimal("0.01") meets `ge=0.01`, although that float is a 
 pydantic checks its own limits.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 import re

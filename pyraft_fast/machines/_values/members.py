@@ -4,8 +4,6 @@ msgspec refuses these, such as an enum of tax rates whose values are decimals. T
 of members, so we compute the data of each in advance, and look them up in both directions.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from enum import Enum
 from typing import Any, get_args

@@ -1,7 +1,5 @@
 """Rewords types and msgspec's errors for messages, in the terms of a Python programmer."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

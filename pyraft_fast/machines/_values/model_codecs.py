@@ -19,8 +19,6 @@ their result. The command lifts that with CALL, which bypasses `lift_argument`, 
 not run again.
 """
 
-from __future__ import annotations
-
 import operator
 from functools import cached_property, reduce
 from typing import Any

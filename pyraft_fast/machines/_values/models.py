@@ -8,8 +8,6 @@ which a model with `extra="allow"` keeps. A field is *set* if it was passed or a
 just taken its default.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import sys

@@ -4,8 +4,6 @@ We cannot refuse these values, because existing programs may rely on them. The s
 recur in every call, so each warning is logged once for its class or field.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet

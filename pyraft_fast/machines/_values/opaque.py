@@ -12,8 +12,6 @@ A pass with `is_legacy` must store and refuse exactly as release 0.6 does. So it
 does not make a list of an `Iterable` before writing it, and leaves reading an enum to pydantic.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator, Iterable, Iterator
 from enum import Enum

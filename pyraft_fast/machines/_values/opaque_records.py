@@ -9,8 +9,6 @@ find those, we let it write the value again, and compare:
     written   {"item": "pen"}                      so "note" is unknown
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence

@@ -19,8 +19,6 @@ Release 0.8 has no homes, so its schemas list every path, even beyond PATHS_MAX.
 with such a schema, `as_release_0_8` raises the limit to RELEASE_0_8_PATHS_MAX.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Plain data are None, numbers, strings, bytes, and lists, tuples and dicts of the
 as msgpack. JSON is for Redis clients, and for compound keys, since a key is stored as text.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

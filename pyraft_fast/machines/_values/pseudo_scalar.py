@@ -5,8 +5,6 @@ the types that only pydantic knows, `Members` for enums with unusual values, and
 types such as `Iterable`. They inherit from the codec of `str`, and override its `lower` and `lift`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import inspect as msgspec_types

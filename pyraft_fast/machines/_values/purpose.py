@@ -5,8 +5,6 @@ constraint is checked when a value is stored, and not when it is loaded. A `Purp
 rules as flags, and the constants below name the combinations in use.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Protocol
 
 

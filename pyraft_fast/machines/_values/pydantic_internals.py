@@ -5,8 +5,6 @@ pydantic's dataclasses alike. pydantic is imported only by the program, so `chec
 when the first codec for one of its classes is built.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final
 

@@ -9,8 +9,6 @@ the inherited `fits` answers False, so that no shortcut takes a plain dict for a
 example.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from functools import partial

@@ -11,8 +11,6 @@ types, attributes and lost dict keys, but show no other data, since those may be
 *derived* if it is no field, and a hook sets it at each load.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from decimal import Decimal

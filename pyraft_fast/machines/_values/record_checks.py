@@ -10,8 +10,6 @@ Only fields are stored, and a forgotten annotation is easy to overlook:
 A setter or a struct's hook is a risk too, since it runs again at every load.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import inspect

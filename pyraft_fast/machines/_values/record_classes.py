@@ -4,8 +4,6 @@ Dataclasses, attrs, msgspec and pydantic each record these facts in their own wa
 asks for them here, so that it need not know the libraries.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ declare their fields and defaults differently. `list_fields` lists the fields of
 `RecordField`s, and `hints_of` gives their types.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import inspect

@@ -5,8 +5,6 @@ values. It also deletes the removed fields that the machine lists in `drops`. Bo
 other unknown fields, since another release may still need them.
 """
 
-from __future__ import annotations
-
 from pyraft_fast.machines._values.differences import Change, Comparison
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE

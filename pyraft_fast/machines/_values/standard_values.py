@@ -4,8 +4,6 @@ msgspec refuses instances of most subclasses, such as numpy's float64, although 
 for a `float`. `standard` copies such a value to its standard class, if that loses nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal

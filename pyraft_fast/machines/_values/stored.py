@@ -4,8 +4,6 @@
 `split` or `split_metadata`, and applies it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Any, get_args, get_origin
 

@@ -4,8 +4,6 @@ These classes are interfaces for programs and their type checkers. At run time, 
 `_state.tables.StoredDict`.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import MutableMapping
 from typing import TypeVar

@@ -8,8 +8,6 @@ Not all data have a tag. Redis clients send and get none, and neither does a rel
 only one of the alternatives. `lift` tries such data as each alternative.
 """
 
-from __future__ import annotations
-
 import contextlib
 from functools import cached_property
 from typing import Any, Final, NamedTuple

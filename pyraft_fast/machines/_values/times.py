@@ -8,8 +8,6 @@ Users' tests may run under freezegun, which replaces `datetime` and `date` in ev
 including this one. `Real` holds the true classes.
 """
 
-from __future__ import annotations
-
 from datetime import date, datetime, time, timezone
 from typing import Any
 from zoneinfo import ZoneInfo

@@ -17,8 +17,6 @@ We read both, and write:
 missing ones ourselves, in `for_pydantic`.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress

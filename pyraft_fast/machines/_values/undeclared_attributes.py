@@ -5,8 +5,6 @@ compares these attributes before and after a round trip, so that we can warn. We
 whose loss is harmless, such as the result of a `cached_property`.
 """
 
-from __future__ import annotations
-
 import inspect
 from functools import lru_cache
 from typing import Any, Final

@@ -15,8 +15,6 @@ The codecs call `lifted` and `lowered` for each record of an item. Nothing is pu
 objects, or `Order(**vars(order))` would fail.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress

@@ -6,8 +6,6 @@ invalid, although a validator may also refuse its own result. So `check` and `pa
 spellings of a value before they give up.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection
 from contextlib import suppress

@@ -8,8 +8,6 @@ annotation. It inherits its methods from `conversions`:
     lines.fetch(stored)                        # [Line("pen", 3)]
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -7,8 +7,6 @@ by side. It is much slower than a codec, and is meant for such rare cases.
 Our paths (`places`) must equal those in the schema, since `drops` are matched against them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from copy import copy
 from itertools import repeat

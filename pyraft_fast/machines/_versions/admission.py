@@ -5,8 +5,6 @@ So callers pin the command's name to a version, as in "bank.pay@1", and `self.ot
 class. We also refuse the calls that would get in the way of a migration.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._commands.pins import pinned_version
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine

@@ -21,8 +21,6 @@ A comparison calls `aligned` once, and must still call `in_terms_of` at each pat
 the contents of a CUSTOM.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from itertools import count

@@ -7,8 +7,6 @@ that is a rename. The author should be able to paste the answer from the message
     subject: Annotated[str, Stored(name="subject")]    it is a new one
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import count
 from typing import Final

@@ -8,8 +8,6 @@ whether the leader or the sender runs the calls. It prefers the one that knows t
 Nodes with different releases of pyraft-fast compare these numbers, so the formula must not change.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast.machines._classes.method import Method

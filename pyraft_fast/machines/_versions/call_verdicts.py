@@ -1,7 +1,5 @@
 """The verdicts on calls that were made for the old class: by its callers, and by waiting timers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 
 from pyraft_fast.machines._classes.method import Method

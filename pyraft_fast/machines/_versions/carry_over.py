@@ -5,8 +5,6 @@ which only adds a dict, but not for one which adds a field to `Order`, or conver
 needs such answers to read the data with its own class, and the leader to record that class.
 """
 
-from __future__ import annotations
-
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses, rewritten_strings
 from pyraft_fast.machines._versions.description import Description

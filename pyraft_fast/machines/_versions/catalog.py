@@ -5,8 +5,6 @@ the catalog keeps all that a node needs to judge its own classes, and all that a
 carry on with a migration. Only the log entries in `steps` change it.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from typing import Any

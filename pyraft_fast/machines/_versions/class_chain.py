@@ -4,8 +4,6 @@ A program lists only the newest class when it creates a node. That class names i
 `earlier=[...]`, and they may name theirs. Migrations then lead through these in ascending order.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast.errors import ConfigError

@@ -5,8 +5,6 @@ rollout, old callers still send some. The earlier class may be gone, so we compa
 `entry`. No function here looks at the data, so losses are reported even for an empty field.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._store.timer_holds import TIMER_FIELDS
 from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
 from pyraft_fast.machines._versions.evolution import Evolution

@@ -6,8 +6,6 @@ default like `uuid4` is made once. Once all nodes have the class, commands store
 values, so one pass is enough. The same pass deletes the removed fields that `drops` names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple

@@ -10,8 +10,6 @@ are through. So during a rollout we *unblock* such fields: we complete only thos
 the recorded class has that default too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from functools import partial

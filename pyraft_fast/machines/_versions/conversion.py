@@ -6,8 +6,6 @@ the switch, an item's value is the one in the spare store, until a step moves it
 command writes the item. So items keep their position and expiry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 

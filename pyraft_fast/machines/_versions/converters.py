@@ -11,8 +11,6 @@ valid value with the wrong content:
 The checks compare values as plain lists and dicts, since the old and new classes differ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Set
 from copy import deepcopy
 from decimal import Context, localcontext

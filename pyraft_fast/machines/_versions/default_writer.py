@@ -6,8 +6,6 @@ items when every node has the release; see `completion`. Until then, any node th
 sends the items that its reads need through the log. If two nodes do, the first entry wins.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final

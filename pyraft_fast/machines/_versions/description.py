@@ -6,8 +6,6 @@ catalog uses that one below level 9, where such nodes may still read it. An entr
 has, and is compared with that kind alone, or an unchanged class would seem changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from functools import cached_property
 

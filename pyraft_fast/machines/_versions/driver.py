@@ -10,8 +10,6 @@ TryAgain if its step was lost, another step came first, or the nodes' classes ha
 `problem`, and retried after a pause.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final

@@ -6,8 +6,6 @@ every subject would seem empty. That is a loss if `subject` could hold the title
 names share a word. `plan.possible_renames` asks about all other pairs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Final

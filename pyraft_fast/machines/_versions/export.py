@@ -5,8 +5,6 @@ Instead, each store that changes gets its whole next contents in its spare store
 exchanges the two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """The verdicts on the fields that a class takes over without converting or dropping them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyraft_fast._base.serialization import packb

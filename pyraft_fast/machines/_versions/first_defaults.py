@@ -8,8 +8,6 @@ This covers only constants. If release 3 gives `vat` a generated default instead
 invoices get the factory's value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

@@ -8,8 +8,6 @@ is a length and a pair (kind, value). The kind is "value" or "log", and finally 
 file with neither ending shows that the child has died.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import logging

@@ -14,8 +14,6 @@ old term's last entry. The next leader then ends the freeze.
 deadlines lack the extensions since the fork, so `catch_up` adds those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ which must not block, so each of these waits is a generator that the job runs wi
 Test clusters and tools replace some of the methods (`local`), and so run the very same jobs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -11,8 +11,6 @@ Unlike a schema's paths, these also name the alternative of a union, as in ".pet
 shown in messages, so they must not be reworded.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from enum import Enum
 from typing import Final

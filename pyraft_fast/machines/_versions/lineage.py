@@ -9,8 +9,6 @@ its classes, and again when the recorded class changes. `refusal` then tells whe
 can run a command at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, Protocol, TypeAlias

@@ -9,8 +9,6 @@ only collects the entry, and `local_entries` hands it to its caller before it re
 this host lists no nodes, every class counts as shared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any, Final
 

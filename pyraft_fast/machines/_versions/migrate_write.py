@@ -13,8 +13,6 @@ views' `changes`, so they must come after `settle`. Any check that may refuse th
 come before `commit`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple

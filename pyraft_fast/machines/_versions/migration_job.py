@@ -14,8 +14,6 @@ until the others have come as far as this one.
 `Migration` computes the values. This module decides when, and gets them into the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from contextlib import ExitStack, closing
 from functools import partial

@@ -1,7 +1,5 @@
 """The verdicts on a migration's converters, `drops` and `migrate`, and on those that it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyraft_fast._store.timer_holds import hold_name, holds_of

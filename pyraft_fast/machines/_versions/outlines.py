@@ -21,8 +21,6 @@ Below, `names` has the command of each call in a batch, and `code` is the batch'
 types. A `nid` is a node's id.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections import defaultdict

@@ -9,8 +9,6 @@ with both. Everyone who judges a release reads the same verdicts:
     `versions --program`  prints them all, and also fails on an UNACCOUNTED one
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ attempt depends on it, even under another leader. It is stored only as text, whi
 read and write too. So the phrases below must not change, and only this module knows them.
 """
 
-from __future__ import annotations
-
 from enum import Flag, auto
 from typing import Final
 

@@ -8,8 +8,6 @@ The leader proposes the result of `record` whenever the class in charge is not `
 part of each switch. A field of the entry is left out below the level at which all nodes know it.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any, Final
 

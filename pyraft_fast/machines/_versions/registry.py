@@ -8,8 +8,6 @@ Machines are registered with `add`. `attach` follows when the node starts servin
 `drive`, `is_due`, `needing` and `report`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ for the catalog, the fields that its migration touches, and the fingerprint (`co
 tell whether they have the same class.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 

@@ -8,8 +8,6 @@ If Shop's `migrate` itself calls Bank 2, it fails for as long as Bank has versio
 recorded as NEEDS_OTHER, and makes Shop a *dependent*: Bank no longer waits for it, and goes first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import IntEnum
 

@@ -15,8 +15,6 @@ The descriptions are stored, and other releases of pyraft-fast compare theirs wi
 in them may change.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ An operator who rolls out a release needs to see which nodes have it, how far it
 and why one waits or has failed. Nothing here changes any state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

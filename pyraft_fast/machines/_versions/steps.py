@@ -20,8 +20,6 @@ values still wait for `move`. Between jobs, the leader discards all that `entry.
 Setting the agreement with `store.agree`, even unchanged, makes the node examine its machines.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ A node serves nobody while it applies a switch. So a table that is renamed, drop
 not copied: its store swaps contents with another.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._commands.upgrades import MIGRATE

@@ -7,8 +7,6 @@ get this comparison, as do the types of calls between releases, and classes in o
 `where` is the path of the type, for messages. A `new` of None means that it is not declared at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyraft_fast.machines._versions.alignment import OPTIONAL, Type, aligned, in_terms_of

@@ -6,8 +6,6 @@ or have a conflict with the state. Such a machine is left out, so that the other
 Each field of timers has an internal write, which fires one of them. Its name identifies the field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """The facts about a class that takes over a stored state, on which its plan and migration rest."""
 
-from __future__ import annotations
-
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses

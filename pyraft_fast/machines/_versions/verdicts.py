@@ -1,7 +1,5 @@
 """What a release does to one stored path, command or waiting timer, and whether it may."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, IntEnum
 from typing import NamedTuple

@@ -11,8 +11,6 @@ changes, we work out what it means for each view, and leave the result in the vi
   the class is recorded, since other nodes could not read the values.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._base.serialization import unpackb

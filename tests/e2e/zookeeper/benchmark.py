@@ -5,8 +5,6 @@
 One client talks to a follower. Both sides sync their logs. The CPU time is that of all servers.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import time

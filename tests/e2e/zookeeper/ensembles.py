@@ -1,7 +1,5 @@
 """Servers for ZooKeeper clients: our nodes, and Debian's ZooKeeper to compare them with."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A bare ZooKeeper client that shows every frame in its order. It uses none of our codec."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Random requests on a few paths, so that they often meet."""
 
-from __future__ import annotations
-
 from random import Random
 
 from tests.e2e.zookeeper import protocol as zk

@@ -1,7 +1,5 @@
 """The same requests go to a node and to a real ZooKeeper. Replies and notifications must match."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """kazoo and its recipes against three real nodes, with and without failures."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import queue

@@ -1,7 +1,5 @@
 """Patroni runs two PostgreSQL servers on three nodes, with the configuration in the examples."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The port of a node in this process: who gets in, the order of frames, and bad input."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import io

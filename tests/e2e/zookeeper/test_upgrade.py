@@ -1,7 +1,5 @@
 """A cluster of release 0.4 with znodes and sessions is upgraded node by node."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs one library with 50 clients at the ports in PORTS, and prints what they saw as JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

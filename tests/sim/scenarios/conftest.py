@@ -1,7 +1,5 @@
 """The fixture of the scripted simulator. For another size or other flags, use `with Cluster()`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

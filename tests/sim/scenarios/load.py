@@ -1,7 +1,5 @@
 """Clients that keep reading and writing during a scenario. Their history must be linearizable."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count, pairwise
 from random import Random

@@ -1,7 +1,5 @@
 """Lets a test decide what becomes of the entries that a node hands to its consensus process."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

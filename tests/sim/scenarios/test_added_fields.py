@@ -1,7 +1,5 @@
 """While releases differ, code that knows the added fields runs the writes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import count
 

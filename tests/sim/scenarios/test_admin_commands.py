@@ -1,7 +1,5 @@
 """Commands about the node and the cluster, sent to real nodes. Their unit tests use fakes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A backlog only delays replies, and one sender's backlog leaves room for the others."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast import Machine, write

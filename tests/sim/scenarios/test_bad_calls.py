@@ -1,7 +1,5 @@
 """A write or timer that crashes, hangs or is slow costs at most one node, once."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated
 

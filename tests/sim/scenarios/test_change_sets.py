@@ -1,7 +1,5 @@
 """The calls of all senders share an entry, and each still counts as a call of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A machine's write runs on one node, and its changes are replicated."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The entries that end an outage never wait behind the writes that it holds up."""
 
-from __future__ import annotations
-
 from pyraft_fast import Machine, write
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process

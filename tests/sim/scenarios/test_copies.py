@@ -3,8 +3,6 @@
 `tests.sim.neighbours` fails a test as soon as a link joins a copy to an original.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.cluster import Cluster, Node

@@ -1,7 +1,5 @@
 """Clients that wait at a node which is cut off are sent away, but not by a mere failover."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.cluster import Cluster

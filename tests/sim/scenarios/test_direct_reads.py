@@ -1,7 +1,5 @@
 """A read in its caller's thread, with what else happens in that thread."""
 
-from __future__ import annotations
-
 import decimal
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Nodes that are far apart: where the leader is, and how many round trips a command takes."""
 
-from __future__ import annotations
-
 import re
 from statistics import median
 

@@ -1,7 +1,5 @@
 """Nodes that start with an edited handler keep the results of the earlier one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """After an unexpected error a process does nothing more, and no error goes unnoticed."""
 
-from __future__ import annotations
-
 import errno
 import os
 

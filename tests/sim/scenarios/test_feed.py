@@ -1,7 +1,5 @@
 """The change feed of a node in a cluster."""
 
-from __future__ import annotations
-
 from pyraft_fast import Machine, write
 from tests.sim.cluster import Cluster
 

@@ -1,7 +1,5 @@
 """Reads wait for a generated default, so no later rollout may hold up its filling."""
 
-from __future__ import annotations
-
 from dataclasses import field, make_dataclass
 from uuid import UUID, uuid4
 

@@ -1,7 +1,5 @@
 """A script on a full node is judged by what it calls, and every node reaches the same verdict."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._base.limits import MIB

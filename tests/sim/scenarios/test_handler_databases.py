@@ -1,7 +1,5 @@
 """A handler in its caller's database has the same effect on every node, and in every replay."""
 
-from __future__ import annotations
-
 from pyraft_fast import RaftNode, raft
 from tests.sim.cluster import Cluster
 

@@ -1,7 +1,5 @@
 """The history expires, gives way to the log, and goes with a purge, together with old answers."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._consensus.disk_space import IDLE_SECONDS

@@ -1,7 +1,5 @@
 """Only a write that asks for it is tried on its caller's node."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

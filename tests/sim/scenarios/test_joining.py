@@ -1,7 +1,5 @@
 """Nodes found a cluster or join one. Some tests are named after other projects' bug reports."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._config.address import parse_ensemble

@@ -1,7 +1,5 @@
 """Followers that are away or paused: what the leader keeps for them, and what that costs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A handler's mistake deep in a large container is found a little later, and nothing else is."""
 
-from __future__ import annotations
-
 import enum
 import re
 

@@ -1,7 +1,5 @@
 """Leaders that stop, die or hand over, and followers that have fallen far behind."""
 
-from __future__ import annotations
-
 from random import Random
 from statistics import median
 

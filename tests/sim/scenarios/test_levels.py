@@ -1,7 +1,5 @@
 """A cluster that was upgraded raises its level when a command needs that."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

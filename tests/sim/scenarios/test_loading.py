@@ -1,7 +1,5 @@
 """Nodes that are still getting or loading a snapshot."""
 
-from __future__ import annotations
-
 from dataclasses import make_dataclass
 
 import pytest

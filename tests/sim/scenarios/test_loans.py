@@ -1,7 +1,5 @@
 """Followers that read under a loan from the leader's lease, and what that costs the writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The leader's part in migrations, while clients write and releases change."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Any
 from uuid import UUID, uuid4

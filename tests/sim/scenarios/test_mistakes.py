@@ -1,7 +1,5 @@
 """A program's mistake is its caller's problem. No node stops, and no answer is garbled."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from dataclasses import field, make_dataclass

@@ -1,7 +1,5 @@
 """Leases while the nodes have different election timeouts, as in a rolling change."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bugs import named

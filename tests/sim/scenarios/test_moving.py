@@ -1,7 +1,5 @@
 """Members return at new addresses. Some tests are named after other projects' bug reports."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Observers have no vote. They hold all data and serve clients, but no commit waits for them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bugs import named

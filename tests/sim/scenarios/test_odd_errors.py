@@ -1,7 +1,5 @@
 """An exception whose own methods misbehave costs no node, wherever it is raised."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A node without a majority says so in time, and says whether the command may have happened."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast.errors import ClusterDown, Uncertain

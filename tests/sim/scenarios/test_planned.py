@@ -1,7 +1,5 @@
 """Planned events never leave a client unsure whether its command took effect."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Priority chooses among the nodes that would take writes, and never refuses a transfer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

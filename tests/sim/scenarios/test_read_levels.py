@@ -1,7 +1,5 @@
 """What each read level guarantees, how long it lasts, and what none may return."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast.errors import Unavailable

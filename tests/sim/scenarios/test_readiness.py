@@ -1,7 +1,5 @@
 """Rolling restarts can trust a node's readiness, and so can RAFT SHUTDOWN and a handover."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What backup scripts and monitoring agents that were made for Redis read from a node."""
 
-from __future__ import annotations
-
 from tests.sim.cluster import Cluster
 
 

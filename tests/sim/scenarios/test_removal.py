@@ -1,7 +1,5 @@
 """Members are removed or replaced while clients write. They are told, and they stay out."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bugs import named

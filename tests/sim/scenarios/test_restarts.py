@@ -1,7 +1,5 @@
 """State beside the plain keys reaches every node, and survives a restart from snapshot and log."""
 
-from __future__ import annotations
-
 from pyraft_fast._consensus.log.file_watch import CHECK_SECONDS
 from tests.sim.cluster import Cluster
 

@@ -1,7 +1,5 @@
 """Safety rules that matter only in rare moments. Each story fails once its rule is removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Writes that are sent again take effect once: a node's batches, and a client's RAFT.ONCE."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.cluster import Client, Cluster

@@ -1,7 +1,5 @@
 """Before a switch, `since` serves no call that the old class would refuse or cut short."""
 
-from __future__ import annotations
-
 import json
 from collections import OrderedDict
 from dataclasses import dataclass

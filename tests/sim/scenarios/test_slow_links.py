@@ -1,7 +1,5 @@
 """Links that are slow or dead: what the nodes keep, say and do about them."""
 
-from __future__ import annotations
-
 import re
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """The nodes of a cluster take their automatic snapshots at different times."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """The base of a script's budget, and the record of stops, belong to the cluster."""
 
-from __future__ import annotations
-
 from pyraft_fast._store.script_cache import sha_of
 
 SLOW = "redis.call('incr', 'begun') for _ = 1, 3e5 do end return redis.call('incr', 'done')"

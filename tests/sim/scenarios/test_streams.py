@@ -1,7 +1,5 @@
 """Blocked readers of streams on several nodes, and which of them get new entries."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.cluster import Client, Cluster, Node, Reply

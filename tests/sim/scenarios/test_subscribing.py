@@ -1,7 +1,5 @@
 """Subscribers on all nodes see messages and writes in one order, whichever node leads."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """A handler or script that differs on a minority is suspended, and costs no node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

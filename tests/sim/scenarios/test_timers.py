@@ -1,7 +1,5 @@
 """Timers and indexes in a cluster whose nodes fail."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Blocking commands, whose callers and writers use different nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """WATCH between clients of several nodes."""
 
-from __future__ import annotations
-
 from tests.sim.cluster import Cluster
 
 IN_PLACE = (  # one client creates a value, and another changes it in place

@@ -1,7 +1,5 @@
 """A machine's write runs on one node, so it may change nothing outside its result."""
 
-from __future__ import annotations
-
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 

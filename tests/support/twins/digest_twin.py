@@ -1,7 +1,5 @@
 """Digests and key tracking in their plainest form: the reference for `_keyspace`."""
 
-from __future__ import annotations
-
 import math
 import struct
 from collections import deque

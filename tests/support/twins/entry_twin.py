@@ -5,8 +5,6 @@ bitwise checksum, `struct` for numbers and slices for bytes. It has no buffers o
 if the two disagree on whether bytes are valid, the bug is in the fast one.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from typing import Any

@@ -1,7 +1,5 @@
 """Redis' glob patterns as regular expressions: the reference for `pyraft_fast._native._glob`."""
 
-from __future__ import annotations
-
 import re
 
 from pyraft_fast._store.words import byte_text, text

@@ -3,8 +3,6 @@
 Written from the description in `_storage/write_groups.py`: parts in lists, `bytes.find` for zeros.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ It is written from the description in `_storage/snapshot.py`. Encoded items are 
 and joined at the end. A value that is too long for one item is packed whole, and then split.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

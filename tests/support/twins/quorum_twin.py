@@ -1,7 +1,5 @@
 """Majority arithmetic in its plainest form: the reference for `pyraft_fast._native._quorum`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product
 

@@ -1,7 +1,5 @@
 """A sorted list of (score, bytes) in its plainest form: the reference for `_ranks`."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """`_rdb` in plain Python, byte by byte."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Cursors as release 0.1 issues and accepts them, which is what mixed clusters use."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection
 from typing import Any

@@ -5,8 +5,6 @@ parsers keep every byte of an incomplete message and reparse it from the start e
 no other state between feeds, so the state that the fast ones keep must give the same result.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

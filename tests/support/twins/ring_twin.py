@@ -5,8 +5,6 @@ ring, and both must give the same answers to the same calls. It follows the fram
 and keeps no copies of the other side's positions.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct

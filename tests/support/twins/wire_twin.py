@@ -3,8 +3,6 @@
 It follows the format described in that module, and leaves the rest to the record codec's twin.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Makes a node lose or change the answers to its program's retried writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

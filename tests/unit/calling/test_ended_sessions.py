@@ -1,7 +1,5 @@
 """A copy of a write can arrive after its caller has ended its sessions. It must not run again."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

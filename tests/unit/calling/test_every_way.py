@@ -1,7 +1,5 @@
 """Arguments, keywords, answers, exceptions, waiting and cancelling are the same in every way."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import enum

@@ -4,8 +4,6 @@ That is the sessions of both clients and of `retrying`, the connections of clien
 queue of `ordered`, and the owner of a lock. A node draws its own ids when it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

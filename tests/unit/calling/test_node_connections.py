@@ -1,7 +1,5 @@
 """A worker's call is answered whatever becomes of the loop or thread that made it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

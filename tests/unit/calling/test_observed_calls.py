@@ -1,7 +1,5 @@
 """What MONITOR, SLOWLOG and the statistics show of the calls that Python code makes."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A connection for packed calls takes any bytes without harm, and keeps its user's rules."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgpack

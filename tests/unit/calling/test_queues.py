@@ -1,7 +1,5 @@
 """A burst of calls queues by the same rules for `retrying`, `AsyncClient` and a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

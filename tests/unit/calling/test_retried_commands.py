@@ -1,7 +1,5 @@
 """`node.retrying().call` answers as `node.call` does, and writes once through any outage."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import date
 from decimal import Decimal

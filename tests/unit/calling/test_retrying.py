@@ -1,7 +1,5 @@
 """`node.retrying`: calls outlast an outage, end at their time limit, and write once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

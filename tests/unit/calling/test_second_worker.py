@@ -1,7 +1,5 @@
 """A call gives the same answer or error in every worker of a web server."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import enum

@@ -1,7 +1,5 @@
 """A worker that has begun to take over the node can still exit."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

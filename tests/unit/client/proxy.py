@@ -1,7 +1,5 @@
 """A loopback proxy that drops replies or holds back what a client sends."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

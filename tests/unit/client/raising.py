@@ -1,7 +1,5 @@
 """A machine whose commands raise all kinds of exceptions."""
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import json

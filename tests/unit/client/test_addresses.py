@@ -1,7 +1,5 @@
 """The ways to give member addresses to a client."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast.client._addresses import read_members

@@ -1,7 +1,5 @@
 """A client stays with its cluster, and follows a restore. Each fake node has its own data."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

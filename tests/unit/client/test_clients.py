@@ -1,7 +1,5 @@
 """Both clients against one node, through a connection that fails on demand."""
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

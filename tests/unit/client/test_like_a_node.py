@@ -1,7 +1,5 @@
 """A call through a client fails the same way as the call in the node's own program."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An exception of a command keeps its class, attributes and traceback, whoever the caller is."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

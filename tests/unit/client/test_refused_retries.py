@@ -1,7 +1,5 @@
 """A node that refuses a retry does not make the caller believe that the write has not happened."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from zoneinfo import ZoneInfo
 

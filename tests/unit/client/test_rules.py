@@ -1,7 +1,5 @@
 """A client's requests, choice of node and handling of replies. No connection is involved."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

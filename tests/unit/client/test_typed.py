@@ -1,7 +1,5 @@
 """A node of release 0.6 gets a client's calls as text. The client refuses lossy arguments."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

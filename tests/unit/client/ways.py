@@ -1,7 +1,5 @@
 """One interface for both clients, so that tests can run on each. A call returns its reply."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

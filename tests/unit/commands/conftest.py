@@ -1,7 +1,5 @@
 """Fixtures: a node without consensus, and a real redis-server to compare it with."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Values and payloads for tests of DUMP and RESTORE."""
 
-from __future__ import annotations
-
 import random
 
 from pyraft_fast._native._rdb import crc64

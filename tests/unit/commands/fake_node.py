@@ -1,7 +1,5 @@
 """A node without consensus: applies commands to handlers as serving would, in one thread."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Random commands on strings, keys and collections."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

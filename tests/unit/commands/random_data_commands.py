@@ -1,7 +1,5 @@
 """Random commands that derive data from other data."""
 
-from __future__ import annotations
-
 from tests.unit.commands.random_commands import (
     MEMBERS,
     Command,

@@ -1,7 +1,5 @@
 """Our replies and those of redis-server, in a form in which they can be compared."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@ A node reports version 7.4. Below level 6, its log keeps the answers of 7.0, so 
 compared with a node at the level that must match it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Collects keyspace notifications from a fake node and from redis-server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._commands.notifications.channels import PATTERN, PubSubMessage

@@ -1,7 +1,5 @@
 """Random arguments that follow the syntax of a command."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

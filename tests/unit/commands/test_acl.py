@@ -1,7 +1,5 @@
 """Users and their rules, compared with redis-server: ACL replies and permissions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

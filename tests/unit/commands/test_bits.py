@@ -1,7 +1,5 @@
 """Bit operations on strings: their limits, and how the strings are stored."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX

@@ -1,7 +1,5 @@
 """Blocks of sorted items against a plain sorted list."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

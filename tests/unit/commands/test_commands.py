@@ -3,8 +3,6 @@
 Also covers sizes, and the determinism of random commands.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a node reports about itself, in the formats that stock tools expect."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from functools import partial

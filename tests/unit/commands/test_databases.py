@@ -1,7 +1,5 @@
 """Databases as separate stores: swapping their keys, and how digests see that."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -4,8 +4,6 @@ Scores and floats are compared as numbers. Where Redis promises no order, replie
 as multisets. Random picks are checked by what they leave behind, so both sides stay in step.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random sequences of commands that derive data from other data, compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

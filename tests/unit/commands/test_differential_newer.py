@@ -3,8 +3,6 @@
 The two word their errors differently, so here it only matters whether a command fails.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -6,8 +6,6 @@ which exposes the wrong kind of nil, or an integer sent as a string. Decimals ar
 numbers, and order is ignored where Redis promises none.
 """
 
-from __future__ import annotations
-
 import io
 import random
 import socket

@@ -1,7 +1,5 @@
 """DUMP and RESTORE against redis-server: each side accepts the other's dumps, in all encodings."""
 
-from __future__ import annotations
-
 import random
 import struct
 from typing import Any

@@ -1,7 +1,5 @@
 """Keyspace notifications match those of redis-server in content and order, command by command."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

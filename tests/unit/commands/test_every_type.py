@@ -1,7 +1,5 @@
 """Every command, on every type of key, with odd and huge arguments: no Python exception."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from itertools import product

@@ -1,7 +1,5 @@
 """Which keys are evicted when memory runs out, and the command that removes them."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """Whether two versions of a program's handler count as the same code."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 import types

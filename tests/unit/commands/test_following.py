@@ -1,7 +1,5 @@
 """`import --follow` keeps deadlines exactly as they are at the source."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random

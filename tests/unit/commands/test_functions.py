@@ -1,7 +1,5 @@
 """Functions against redis-server: libraries, calls, errors and payloads."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Geo commands: sines that are identical on every platform, and commands that need no log entry."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """A large keyspace grows its hash table in steps, with no visible effect."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Which commands a node refuses when it is out of memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Fields of hashes expire through the log, alike on every node, wherever their hash goes."""
 
-from __future__ import annotations
-
 import copy
 import random
 import sys

@@ -1,7 +1,5 @@
 """HyperLogLogs: their limits, and commands that need no log entry."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._commands.data import hyperloglog

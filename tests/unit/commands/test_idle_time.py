@@ -1,7 +1,5 @@
 """A handler that asks for an idle time must get the same answer on old and new nodes."""
 
-from __future__ import annotations
-
 from pyraft_fast._store.rules import UNKNOWN_IDLE_TIMES
 from tests.unit.commands.fake_node import at_level
 

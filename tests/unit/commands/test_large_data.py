@@ -1,7 +1,5 @@
 """Commands on large values and keyspaces do work in proportion to their answer."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections import Counter
 from itertools import product

@@ -1,7 +1,5 @@
 """Lexical ranges of a sorted set whose scores rise with its names."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.commands.fake_node import at_level

@@ -1,7 +1,5 @@
 """Compares a long list, which is mostly stored packed, with a plain list."""
 
-from __future__ import annotations
-
 import copy
 import sys
 from collections import deque

@@ -1,7 +1,5 @@
 """A read or a machine's write runs on one node, so no handler that it calls may change data."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Packing is internal to a node: whether a value is stored packed has no visible effect."""
 
-from __future__ import annotations
-
 import copy
 import gc
 import json

@@ -1,7 +1,5 @@
 """Commands work on the bytes of a packed collection, with the results of the unpacked one."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """In scripts, `string.find` and its relatives match as in Lua 5.1, and always terminate."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

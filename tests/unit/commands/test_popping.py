@@ -1,7 +1,5 @@
 """Commands that pop from the first non-empty key give the same replies as redis-server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

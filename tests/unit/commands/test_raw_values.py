@@ -1,7 +1,5 @@
 """Whether a long value is a raw text or a str has no visible effect."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Callable, Iterator

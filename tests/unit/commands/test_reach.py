@@ -1,7 +1,5 @@
 """Which changes to a program change the fingerprint of one command, and which do not."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A job that sends SAVE and copies Redis' last file must not seem to work."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands act as in Redis 7.0 below level 6, and as in 7.4 from that level on."""
 
-from __future__ import annotations
-
 import random
 import shlex
 from typing import Any

@@ -1,7 +1,5 @@
 """Estimating the size of a write's reply never fails, whatever is stored under the key."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

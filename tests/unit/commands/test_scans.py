@@ -1,7 +1,5 @@
 """SCAN's guarantee: it returns every element that is present from its first call to its last."""
 
-from __future__ import annotations
-
 import random
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """A script may work in proportion to the data that it finds, and an endless one still ends."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

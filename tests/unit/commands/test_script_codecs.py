@@ -1,7 +1,5 @@
 """cjson and cmsgpack answer like their slow twins, the Lua code of level 6."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

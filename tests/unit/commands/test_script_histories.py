@@ -1,7 +1,5 @@
 """A script's result depends on its text, its arguments and the data, and on nothing before it."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A run starts from an image that has what its script names, and can load the rest."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """The libraries of scripts take generated arguments as those of Redis do."""
 
-from __future__ import annotations
-
 import math
 import platform
 import struct

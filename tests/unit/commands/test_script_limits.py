@@ -1,7 +1,5 @@
 """Scripts pay for the work they cause, and every node stops them at the same point."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

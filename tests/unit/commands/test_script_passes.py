@@ -1,7 +1,5 @@
 """One pass over a script's data finishes with any priced command, and an endless loop does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._commands.lua import engine

@@ -1,7 +1,5 @@
 """Strings that Lua's own hash cannot tell apart."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 

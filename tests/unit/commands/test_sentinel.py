@@ -1,7 +1,5 @@
 """SENTINEL as its clients see it: the leader, the other nodes, and refused commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

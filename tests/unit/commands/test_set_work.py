@@ -1,7 +1,5 @@
 """The work of SINTER, SUNION and SDIFF is bounded by the members, however keys are listed."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._store.types import RedisSet

@@ -1,7 +1,5 @@
 """A decorated function's signature gives its entry in the handler table."""
 
-from __future__ import annotations
-
 import functools
 from decimal import Decimal
 from types import FunctionType

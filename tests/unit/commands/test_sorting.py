@@ -1,7 +1,5 @@
 """SORT and LCS: their limits, and orderings that the comparison with Redis leaves open."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """What is derived from a command's spec, and the page that lists the commands."""
 
-from __future__ import annotations
-
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Time, expiry, and what a snapshot must restore."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

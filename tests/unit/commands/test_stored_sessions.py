@@ -1,7 +1,5 @@
 """The numbers and answers that a node keeps for RAFT.ONCE."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Other commands treat a stream as they do in Redis."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.peers import REDIS_7, require_version

@@ -1,7 +1,5 @@
 """Random sequences of stream commands give the same replies as on redis-server."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The data types against their built-in Python equivalents, on random operations."""
 
-from __future__ import annotations
-
 import copy
 import json
 import random

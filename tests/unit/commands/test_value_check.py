@@ -1,7 +1,5 @@
 """A value that a custom handler stores either survives a snapshot or is refused when stored."""
 
-from __future__ import annotations
-
 import datetime
 import enum
 from collections import OrderedDict, defaultdict, deque

@@ -1,7 +1,5 @@
 """Handler tables, merging, callbacks, and workers that listen on their own address."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from functools import partial

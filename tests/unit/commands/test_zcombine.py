@@ -1,7 +1,5 @@
 """Commands that combine sorted sets: what the comparison with Redis does not show."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._commands.data import zcombine

@@ -1,7 +1,5 @@
 """Addresses and member lists as people type them."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from typing import Any

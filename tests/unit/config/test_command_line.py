@@ -1,7 +1,5 @@
 """What the command line says to a mistake, and what `status` makes of INFO."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Configuration files: the syntax of Redis, a directive for each flag, and unsafe directives."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Every setting can come from an environment variable."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

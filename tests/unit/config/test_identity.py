@@ -1,7 +1,5 @@
 """A node finds its data again, whatever else has changed."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A password or secret means the same however it was saved and however it reaches the node."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from pathlib import Path

@@ -3,8 +3,6 @@
 `python -m tests.unit.config.test_settings` updates that page.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import re

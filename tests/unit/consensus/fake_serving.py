@@ -4,8 +4,6 @@ Like the real one, it uses sessions to decide which entries take effect. It keep
 resends pending batches on RESEND, and writes snapshots of the list.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import select

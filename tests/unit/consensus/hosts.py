@@ -1,7 +1,5 @@
 """Nodes for tests of links and joining. Each has a peer port, and records its links' events."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -1,7 +1,5 @@
 """A driver over the real Raft core, with a disk whose writes finish when the test says so."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Helpers for clusters of real consensus processes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyraft_fast._ipc import pipe

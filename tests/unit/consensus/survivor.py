@@ -1,7 +1,5 @@
 """The log of a node that has survived its cluster, for tests of `pyraft-fast recover`."""
 
-from __future__ import annotations
-
 from pyraft_fast._base.limits import KIB
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, packb, seal

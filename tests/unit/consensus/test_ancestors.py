@@ -1,7 +1,5 @@
 """A cluster that `restore`, `-l` or `recover` has made knows the clusters that it came from."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Real consensus processes on loopback, driven by a serving side that only speaks the pipe."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """The log's clock on one machine is steady, even across restarts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The replies to requests for a membership change or a leadership transfer."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

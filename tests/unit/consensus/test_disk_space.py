@@ -1,7 +1,5 @@
 """A node reacts to low disk space, and gives up if the disk stays full."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

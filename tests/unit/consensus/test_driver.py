@@ -1,7 +1,5 @@
 """One driver over the real Raft core, with a disk whose writes finish when the test says so."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The consensus process's loop: its sockets, wakeups and timers, and how asyncio shares it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Peer frames: whole, split anywhere, followed by others, and garbage that must be refused."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An idle consensus process frees cycles, though it never reaches the collector's threshold."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

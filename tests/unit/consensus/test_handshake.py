@@ -1,7 +1,5 @@
 """Nodes prove that they belong to the same cluster before anything else they send is used."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """What an accepted connection leaves behind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

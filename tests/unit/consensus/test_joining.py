@@ -1,7 +1,5 @@
 """Whether a node without files joins or founds a cluster: the rule alone, then over loopback."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

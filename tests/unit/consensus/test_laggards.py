@@ -1,7 +1,5 @@
 """What a paused follower costs the leader in real memory and socket buffers."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

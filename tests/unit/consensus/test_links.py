@@ -1,7 +1,5 @@
 """Peer links and requests over loopback: greeting, refusal, redial, a peer that does not read."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

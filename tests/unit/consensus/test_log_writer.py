@@ -1,7 +1,5 @@
 """The log writer syncs once per group, keeps order, separates index runs and reports errors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

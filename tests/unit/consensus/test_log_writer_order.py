@@ -4,8 +4,6 @@ For more seeds:
 PYRAFT_FAST_LOG_SEEDS=2000 python -m pytest tests/unit/consensus/test_log_writer_order.py
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Progress on a long message counts as a sign of life from its recipient. Nothing else does."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Founding through one name for all nodes yields one cluster, in whatever order they appear."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 

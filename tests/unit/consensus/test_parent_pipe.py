@@ -1,7 +1,5 @@
 """The consensus process's end of the pipe: batches keep their order, however they arrive."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The records in the ring and their order, also if it is full or the log starts too late."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Bugs about names and addresses published by other projects, where no whole node is needed."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`pyraft-fast recover` turns one node's files into a cluster of one, atomically."""
 
-from __future__ import annotations
-
 import io
 import os
 import random

@@ -1,7 +1,5 @@
 """`pyraft-fast recover` on a removed node: it must never be treated as removed again."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """From files to a core: what a node recovers after a crash, and when it refuses to start."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Pending batches are requested again, but not while earlier copies are still in flight."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

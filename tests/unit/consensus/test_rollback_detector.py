@@ -1,7 +1,5 @@
 """Peers detect rolled-back files, and copies of files in use, from what they have seen."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

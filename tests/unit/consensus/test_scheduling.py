@@ -1,7 +1,5 @@
 """When the consensus process changes its scheduling policy."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._consensus import scheduler

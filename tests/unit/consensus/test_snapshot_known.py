@@ -1,7 +1,5 @@
 """A node relies only on a snapshot whose file exists and whose metadata it fully knows."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

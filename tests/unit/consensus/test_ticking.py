@@ -1,7 +1,5 @@
 """Ticks follow time while the loop runs, and do not come in a burst after a stall."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._consensus.ticker import STALL_TICKS, TickCounter

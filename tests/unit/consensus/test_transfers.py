@@ -3,8 +3,6 @@
 The sender, the receiver and the files are real. The link between them is a fake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """What a handler does to a hash whose fields expire, and to a list that SORT overwrites."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.handlers.running import NOT_COMPARED

@@ -1,7 +1,5 @@
 """Whatever `json.loads` returns is stored or refused, and never stops snapshots."""
 
-from __future__ import annotations
-
 import json
 import sys
 from contextlib import suppress

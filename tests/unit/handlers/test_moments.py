@@ -1,7 +1,5 @@
 """Each command sees a microsecond of its own, also if it shares its log entry with others."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import pytest

@@ -4,8 +4,6 @@
 cluster: who leads, what is committed and which snapshots arrive. The disk is only a list of files.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections import deque

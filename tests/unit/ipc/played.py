@@ -4,8 +4,6 @@
 disk.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from random import Random
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@
 makes up its batches. Loading a snapshot takes a random number of turns.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The mark is a file that outlives its process, so its layout is the same in every release."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """A child lets go of the program's files, and none of its own files gets one of their numbers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Forking inside a program whose other threads are at work."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import platform

@@ -1,7 +1,5 @@
 """However a child ends, its owner leaves neither a process nor a descriptor behind."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

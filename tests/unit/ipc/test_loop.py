@@ -1,7 +1,5 @@
 """A loop in a thread of its own."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Messages between the two processes: whole, byte by byte, with a tail, and malformed."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

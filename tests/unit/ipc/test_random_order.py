@@ -3,8 +3,6 @@
 For more seeds: PYRAFT_FAST_LINK_SEEDS=20000 python -m pytest tests/unit/ipc -n 2
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

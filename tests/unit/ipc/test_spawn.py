@@ -1,7 +1,5 @@
 """Spawning the child: what it inherits, what it can import, how it ends, and its cleanup."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The Python builds that uv installs are made for an old C library, and lack a few things."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.sources import CYTHON, PYTHON

@@ -5,8 +5,6 @@ node, or the death of the consensus process or of both. Now and then, and at the
 undisturbed until they are idle. No work may be left over then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Runs the commands of typed machines as if they came from the log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast import RaftNode

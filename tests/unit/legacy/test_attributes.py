@@ -1,7 +1,5 @@
 """Attributes without an annotation, before they were replicated."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.machines.bench import Bench

@@ -1,7 +1,5 @@
 """Commands of typed machines at level 2, where every node runs a write from the log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any

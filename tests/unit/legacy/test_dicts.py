@@ -1,7 +1,5 @@
 """A machine's dicts at level 4, before they acted like Python's."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A log of an old level takes no writes until it has risen to that of the release before."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The ready-made machines replay old logs with the old code, and go on with old data."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

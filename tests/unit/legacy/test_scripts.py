@@ -1,7 +1,5 @@
 """Below level 4, scripts see what they saw before it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

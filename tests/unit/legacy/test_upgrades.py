@@ -1,7 +1,5 @@
 """Changes to a program whose data or log are of levels 2 to 4."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A node that never starts, on which a test runs functions as commands."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A machine that uses the collections of the standard library."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field
 

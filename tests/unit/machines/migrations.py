@@ -1,7 +1,5 @@
 """The steps of a migration, for tests that apply them one by one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._commands.upgrades import COMPUTED_STEP

@@ -1,7 +1,5 @@
 """Typical machines, as a program would define them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum

@@ -1,7 +1,5 @@
 """Records and machines that change from one release to the next."""
 
-from __future__ import annotations
-
 from dataclasses import make_dataclass
 from enum import Enum
 from typing import Any

@@ -1,7 +1,5 @@
 """Three releases of one machine: a renamed field, a changed type, a removed command, a way back."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pyraft_fast import Index, Machine, Table, converts, read, write

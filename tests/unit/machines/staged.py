@@ -1,7 +1,5 @@
 """Sends a Redis client's commands to a test cluster, whose leader runs writes on its stage."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast import Machine

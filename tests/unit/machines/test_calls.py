@@ -1,7 +1,5 @@
 """Calls work as asyncio's do, and a caller that gives up waiting takes no job."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

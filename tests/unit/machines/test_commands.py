@@ -1,7 +1,5 @@
 """Commands of typed machines, as clients and programs call them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -3,8 +3,6 @@
 We count the lines of Python that run, and the values that compiled code compares.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable

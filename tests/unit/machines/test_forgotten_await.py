@@ -1,7 +1,5 @@
 """A call is no answer, and says so when it is used as a condition."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast import Machine, read

@@ -1,7 +1,5 @@
 """Large jobs in steps, as the manual advises them, and the short migration that drops a dict."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The pages of a machine's state that the status page shows."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

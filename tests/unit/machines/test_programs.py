@@ -1,7 +1,5 @@
 """Generated programs do the same on a machine as on plain Python objects."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples import sample

@@ -1,7 +1,5 @@
 """RAFT.STATE shows what a machine has stored."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, deque
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A machine with attributes that have no annotation, and with caches."""
 
-from __future__ import annotations
-
 import re
 from functools import cache, cached_property
 from typing import Any

@@ -1,7 +1,5 @@
 """Look-ahead for handlers: a direct look-up in a dict's memory finds what the dict holds."""
 
-from __future__ import annotations
-
 import gc
 import platform
 import random

@@ -1,7 +1,5 @@
 """The figure that eviction goes by falls when scattered values are deleted, with any allocator."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Value digests and the access-tracking keyspace: against their twin, and what they must ignore."""
 
-from __future__ import annotations
-
 import copy
 import gc
 import json

@@ -1,7 +1,5 @@
 """Elements by position: after any change to a dict, its keys are found by hash and by rank."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from random import Random

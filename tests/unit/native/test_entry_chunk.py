@@ -1,7 +1,5 @@
 """Items of a snapshot chunk: runs of small values are read as carefully as other items."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from random import Random

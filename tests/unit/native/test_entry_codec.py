@@ -1,7 +1,5 @@
 """Encoding and decoding values, checked against the plain twin and the msgpack library."""
 
-from __future__ import annotations
-
 import math
 import tracemalloc
 from collections import OrderedDict, deque

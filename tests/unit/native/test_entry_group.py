@@ -1,7 +1,5 @@
 """Groups of records as a segment stores them, checked against the plain twin."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Chunks of a snapshot's items, checked against the plain twin."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import deque

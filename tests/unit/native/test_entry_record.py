@@ -1,7 +1,5 @@
 """Sealed records: the header, the checksum, the commands, and iterating over many records."""
 
-from __future__ import annotations
-
 import platform
 from random import Random
 from typing import Any

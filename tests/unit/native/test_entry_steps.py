@@ -1,7 +1,5 @@
 """Unpacking a value in steps gives the same value, or the same error, as unpacking it at once."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Words that are not valid UTF-8 decode as with Python's codec: the same str, just as compact."""
 
-from __future__ import annotations
-
 import sys
 from random import Random
 

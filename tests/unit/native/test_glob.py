@@ -1,7 +1,5 @@
 """Glob patterns against their plain twin, and how much work they may cost."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

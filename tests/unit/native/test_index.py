@@ -1,7 +1,5 @@
 """Sort keys order values as Python does, and `SortedEntries` acts like a sorted set."""
 
-from __future__ import annotations
-
 import bisect
 import math
 import random

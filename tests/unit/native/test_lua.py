@@ -1,7 +1,5 @@
 """The Lua binding: converting values in both directions, and what happens at its limits."""
 
-from __future__ import annotations
-
 import gc
 import threading
 import weakref

@@ -1,7 +1,5 @@
 """One batch in shared memory that grows until it is taken."""
 
-from __future__ import annotations
-
 import os
 import random
 import select

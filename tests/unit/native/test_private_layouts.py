@@ -1,7 +1,5 @@
 """CPython's private structures are used only if they pass a test, and are never required."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import shutil

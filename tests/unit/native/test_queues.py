@@ -1,7 +1,5 @@
 """The two compiled queues, against a list."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from bisect import bisect_right

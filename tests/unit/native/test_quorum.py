@@ -1,7 +1,5 @@
 """Majority arithmetic against its plain twin, over all small cases and random large ones."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Lists sorted by score: against their plain twin, at their limits, and out of memory."""
 
-from __future__ import annotations
-
 import copy
 import functools
 import gc

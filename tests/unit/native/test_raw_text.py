@@ -1,7 +1,5 @@
 """A raw text equals its str in every encoding, digest, comparison and length."""
 
-from __future__ import annotations
-
 from itertools import product
 from random import Random
 

@@ -1,7 +1,5 @@
 """The codec of Redis' values against its twin. `make fuzz` tries many more inputs."""
 
-from __future__ import annotations
-
 from random import Random
 
 from tests.fuzz.fuzz_rdb import difference

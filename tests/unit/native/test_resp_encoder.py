@@ -1,7 +1,5 @@
 """Values written as RESP2 and RESP3, read back by hiredis and by our own parser."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import OrderedDict, UserDict, UserList, deque, namedtuple

@@ -1,7 +1,5 @@
 """Parsing requests and replies: split anywhere, within limits, and with redis-server's errors."""
 
-from __future__ import annotations
-
 import tracemalloc
 from pathlib import Path
 from random import Random

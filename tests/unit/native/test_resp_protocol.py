@@ -1,7 +1,5 @@
 """RESP under pyraft's names, its io objects on sockets, and the proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

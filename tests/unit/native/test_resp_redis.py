@@ -1,7 +1,5 @@
 """The parser against a real redis-server: the same words and the same error messages."""
 
-from __future__ import annotations
-
 import socket
 from random import Random
 from typing import Any

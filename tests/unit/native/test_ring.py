@@ -1,7 +1,5 @@
 """The ring within one process: frames, free space, wake-ups, views, and corrupt contents."""
 
-from __future__ import annotations
-
 import gc
 import os
 import struct

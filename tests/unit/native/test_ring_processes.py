@@ -4,8 +4,6 @@ A seed determines the stream, so the reader knows every byte to expect. Each sid
 wakeup or the end of the pipe, so a lost wake-up shows as TimeoutError.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import zlib

@@ -1,7 +1,5 @@
 """Writing answers straight into a socket."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from random import Random

@@ -1,7 +1,5 @@
 """The encoder of stored values gives the bytes of `freeze`, and leaves their memory alone."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

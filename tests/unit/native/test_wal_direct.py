@@ -1,7 +1,5 @@
 """Writes that bypass the page cache leave the same file as buffered writes."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import mmap

@@ -1,7 +1,5 @@
 """The log writer's thread: its writes reach the file, and its failures are reported."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

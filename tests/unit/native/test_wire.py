@@ -1,7 +1,5 @@
 """Messages as bytes: the codec agrees with its slow twin, and trusts nothing that it receives."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -4,8 +4,6 @@ python -m tests.unit.raft.chaos --seeds 1000 --first 1     run many
 python -m tests.unit.raft.chaos --first 81723              replay one
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import traceback

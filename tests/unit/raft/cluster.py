@@ -5,8 +5,6 @@ checked at every step. One seed decides everything. Time is counted in ticks, an
 fault rates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random

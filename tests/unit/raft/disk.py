@@ -1,7 +1,5 @@
 """A node's disk in memory: jobs finish in order, and a crash loses those that did not."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """The invariants of the Raft thesis (figure 3.2), under their names there, and a few more."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyraft_fast._native._entry import KIND_CONFIG

@@ -7,8 +7,6 @@ Each round leads a healthy cluster into one of the known traps for leases, with 
 details. The other nodes campaign as early as their promises allow, and write as soon as they lead.
 """
 
-from __future__ import annotations
-
 import sys
 
 from pyraft_fast._raft.work import Role

@@ -1,7 +1,5 @@
 """Heartbeats and replies that give a single Raft core its lease."""
 
-from __future__ import annotations
-
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
 from tests.unit.raft.single import CONFIG, accept, lead, message, obey, tick

@@ -35,8 +35,6 @@ steps below, N and M are nodes, and times are ticks of one node or of all:
     unreachable N M           N's link to M reports a loss
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A single Raft core, with helpers for sending it messages from a test."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

@@ -6,8 +6,6 @@ they were sent. A disk finishes at once unless it is held. Nodes start with 10 t
 clocks. The output is meant to be read: `5@3` is the entry at index 5 of term 3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Chaos: every seed is a different history, and all invariants hold in each."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples import sample

@@ -1,7 +1,5 @@
 """Peers learn of commits at once if a client is waiting, and otherwise with a later message."""
 
-from __future__ import annotations
-
 from pyraft_fast._native._entry import ANY_SENDER
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft

@@ -1,7 +1,5 @@
 """If a majority has lost entries that this node knows are committed, it finds out and stops."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

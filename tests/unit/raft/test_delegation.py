@@ -1,7 +1,5 @@
 """A follower of three that commits before its leader does."""
 
-from __future__ import annotations
-
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import PeerSettings

@@ -1,7 +1,5 @@
 """Elections: thesis sections 3.4, 3.6.1, 3.8 and 6.2."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """When a new cluster is complete: client writes wait until a majority of the list are voters."""
 
-from __future__ import annotations
-
 from pyraft_fast._raft.membership import OBSERVER, VOTER, Membership
 from tests.unit.raft.single import members
 

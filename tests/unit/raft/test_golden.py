@@ -5,8 +5,6 @@ files. Read the diff, and check that it matches the description at the top of ea
 scenario is a new file with only a description and steps; see `script.py` for the language.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

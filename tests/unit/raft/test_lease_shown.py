@@ -1,7 +1,5 @@
 """The lease that a leader publishes, so that reads need not ask for it."""
 
-from __future__ import annotations
-
 from pyraft_fast._raft.leases import TICK_LATE_MS
 from pyraft_fast._raft.reads import NO_LEASE
 from tests.unit.raft.lease_holder import LEASE_MS, SENT_MS, leased, ready

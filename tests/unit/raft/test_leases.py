@@ -1,7 +1,5 @@
 """Reads by lease: thesis section 6.4.1, and each way in which a lease can go wrong."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._raft.messages import Message, MessageKind

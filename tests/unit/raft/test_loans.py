@@ -1,7 +1,5 @@
 """Loans on a single core: late, repeated and missing messages."""
 
-from __future__ import annotations
-
 from pyraft_fast._native._entry import KIND_COMMANDS
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft

@@ -1,7 +1,5 @@
 """The log: window and storage, terms, truncation, compaction (thesis 3.5, 4.1 and 5.1)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

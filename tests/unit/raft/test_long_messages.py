@@ -1,7 +1,5 @@
 """Messages that take longer than an election, and entries too long for a probe."""
 
-from __future__ import annotations
-
 from pyraft_fast._base.limits import PROBE_BYTES_MAX
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import PROBE

@@ -1,7 +1,5 @@
 """Membership changes: thesis chapter 4."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._base.limits import MEMBERS_MAX, TOMBSTONES_MAX

@@ -1,7 +1,5 @@
 """Messages on the wire survive a round trip, and inconsistent ones are refused."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """PreVote: thesis section 9.6, and the ways in which others got it wrong."""
 
-from __future__ import annotations
-
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.work import Role
 from tests.unit.raft.cluster import Cluster

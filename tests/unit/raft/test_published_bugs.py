@@ -5,8 +5,6 @@ assertions say what happens here. Bugs about addresses, ports and startup are in
 tests/unit/consensus/test_published_bugs.py and tests/e2e/test_published_bugs.py.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._raft.messages import Message, MessageKind

@@ -1,7 +1,5 @@
 """Joining and membership bugs published by other projects; see test_published_bugs.py."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._raft.membership import LEARNER

@@ -1,7 +1,5 @@
 """Linearizable reads: thesis section 6.4."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._native._entry import KIND_COMMANDS

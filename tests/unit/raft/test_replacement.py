@@ -1,7 +1,5 @@
 """Silent members are replaced, but a network partition never shrinks a cluster."""
 
-from __future__ import annotations
-
 from pyraft_fast._raft.replacement import due
 from pyraft_fast._raft.replication import on_partial_message
 from tests.unit.raft.cluster import Cluster, Node

@@ -1,7 +1,5 @@
 """Replication: thesis sections 3.5, 3.6.2, 3.7, 10.2 and the paper's section 5.3."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._native._wire import HardState

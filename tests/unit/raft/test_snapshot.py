@@ -1,7 +1,5 @@
 """Snapshots and compaction: thesis chapter 5."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._raft.messages import MessageKind

@@ -1,7 +1,5 @@
 """Leadership transfer: thesis section 3.10."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._raft.messages import MessageKind

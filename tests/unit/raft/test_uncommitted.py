@@ -1,7 +1,5 @@
 """A leader that cannot replicate its log does not let it grow forever."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds

@@ -1,7 +1,5 @@
 """Builds and reads small RDB files."""
 
-from __future__ import annotations
-
 from pyraft_fast._rdb.files import Entry, read_file
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._rdb.writer import length, write_value

@@ -1,7 +1,5 @@
 """An import target whose commands run on a node in this process."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Importing files in the forms that users have them in. A damaged file writes nothing."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import os

@@ -1,7 +1,5 @@
 """What Redis and Valkey files contain besides keys, and how damaged files are handled."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._rdb.files import Key, RdbLibrary, read_file, write_file

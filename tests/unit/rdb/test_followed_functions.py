@@ -1,7 +1,5 @@
 """`import --follow` keeps the cluster's function libraries in step with the source's."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._rdb.payload import dump_libraries

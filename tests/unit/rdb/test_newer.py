@@ -1,7 +1,5 @@
 """The types of RDB versions from 13 on."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._native._rdb import encode_elements

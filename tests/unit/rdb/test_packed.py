@@ -1,7 +1,5 @@
 """Encodings that only older or newer releases write, as defined in their sources."""
 
-from __future__ import annotations
-
 import random
 import struct
 from typing import Any

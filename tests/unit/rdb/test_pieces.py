@@ -1,7 +1,5 @@
 """Large collections are imported with many small commands, and appear all at once."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

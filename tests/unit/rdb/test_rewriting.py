@@ -1,7 +1,5 @@
 """Redis logs some commands in a form that it would refuse from a client."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A node whose log is in memory, for programs that call machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

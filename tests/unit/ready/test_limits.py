@@ -1,7 +1,5 @@
 """Each window of a name counts by itself, and no number switches a limit off."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Locks have one holder at a time, are granted in order of arrival, and are never held forever."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

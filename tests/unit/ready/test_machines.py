@@ -1,7 +1,5 @@
 """Queue, schedule, limits and configuration, as a Redis client uses them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any

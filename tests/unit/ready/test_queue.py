@@ -1,7 +1,5 @@
 """The leases, delays and batches of a queue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import date
 

@@ -1,7 +1,5 @@
 """Numbers that other systems remember never go back when a backup is restored."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace

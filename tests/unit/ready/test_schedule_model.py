@@ -1,7 +1,5 @@
 """Random jobs in named zones, around changes of the clock, run when a plain model says so."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone

@@ -1,7 +1,5 @@
 """Random sequences of commands, with restarts and leader changes."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta, timezone
 
 import pytest

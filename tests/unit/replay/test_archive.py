@@ -1,7 +1,5 @@
 """Archives, `log`, and the choice of a moment, with files and a cluster that the tests make up."""
 
-from __future__ import annotations
-
 import errno
 import json
 import math

@@ -1,7 +1,5 @@
 """A log with commands in several databases: what is compared, and what is shown of its files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

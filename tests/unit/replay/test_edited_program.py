@@ -1,7 +1,5 @@
 """A restore never runs the log through other code without saying so."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A restore reads recorded outcomes by the same rules as a node that restarts."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

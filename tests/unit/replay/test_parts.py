@@ -1,7 +1,5 @@
 """Comparing states, and finding where two values start to differ."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """How much history can be recovered from a node's files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A restore does not silently run the timers that have come due since its moment."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

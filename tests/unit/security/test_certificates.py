@@ -1,7 +1,5 @@
 """Bad certificate files are explained, and never replace good ones in a running node."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """Objects that are built from files are rebuilt when the files change while a node runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """TLS between a transport and a protocol, and how long unidentified clients may stay connected."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

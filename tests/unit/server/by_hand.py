@@ -4,8 +4,6 @@ Nothing happens by itself. A test decides when a forked child finishes its file 
 ends, so one seed determines the order of all events.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

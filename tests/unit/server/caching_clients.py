@@ -1,7 +1,5 @@
 """Clients that use client-side caching."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.unit.server.fake import Client

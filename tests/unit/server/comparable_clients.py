@@ -1,7 +1,5 @@
 """Clients whose replies can be compared between a node and redis-server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """A dispatch table for a host that has no running node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._server.clients.features.connection_commands import COMMANDS

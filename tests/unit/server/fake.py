@@ -7,8 +7,6 @@ no gaps, a resent batch is identical, records are not read after their release, 
 reader is woken.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Two fake peers that send digests to the node under test."""
 
-from __future__ import annotations
-
 from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Member, Membership
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, DigestRequest, encode

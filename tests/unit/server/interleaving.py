@@ -5,8 +5,6 @@
 those records with a model of the log (`log_model`).
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A client for `interleaving`, which records each command, its timing and its reply."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections import deque

@@ -5,8 +5,6 @@ of bounded size, and a wakeup that is sent only to a sleeping reader. There is n
 these channels. `LateLog` is the cluster behind it, with its log, its leader and its snapshots.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ It knows sessions, members, time and a few commands, and keeps the state after e
 command. It shares only the record encoding with the product.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any, NamedTuple
 

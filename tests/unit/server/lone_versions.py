@@ -1,7 +1,5 @@
 """`Versions` for a host that has no running node."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import MagicMock
 

@@ -1,7 +1,5 @@
 """Tells a fake node that it was removed from its cluster."""
 
-from __future__ import annotations
-
 from pyraft_fast._ipc.pipe import RoleStatus
 from tests.unit.server.fake import FakeNode
 

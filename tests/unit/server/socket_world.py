@@ -1,7 +1,5 @@
 """An event loop that tests drive, and a protocol that records what it receives."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

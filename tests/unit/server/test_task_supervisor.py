@@ -1,7 +1,5 @@
 """Leader tasks begin in every term that a node leads."""
 
-from __future__ import annotations
-
 import threading
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A model of the log as a dict: what `Wal` must return, without files, groups or syncs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """Finds every sync in the source, and checks that a test fails without it."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Files and sockets work where /dev/fd shares offsets, and where a mount refuses chmod."""
 
-from __future__ import annotations
-
 import builtins
 import errno
 import os

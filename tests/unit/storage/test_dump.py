@@ -1,7 +1,5 @@
 """Every file of a node can be dumped in readable form, and damaged ones up to the damage."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._consensus.log.wal import Wal

@@ -1,7 +1,5 @@
 """The lock on a node's files."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

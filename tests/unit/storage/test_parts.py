@@ -1,7 +1,5 @@
 """A value that is too large for a record is written in parts, and comes back unchanged."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 `FakeDisk` loses a random part of what was not synced, and may miss a missing sync by luck.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """pyraft's snapshot text is parsed as data, and never executed."""
 
-from __future__ import annotations
-
 import builtins
 
 import pytest

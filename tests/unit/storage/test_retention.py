@@ -1,7 +1,5 @@
 """Which files of a history stay. Entry N is written at second N, and a segment has ten entries."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._base.limits import HISTORY_BYTES, HISTORY_SEGMENTS_MAX, HISTORY_SNAPSHOTS_MAX

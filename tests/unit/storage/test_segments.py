@@ -1,7 +1,5 @@
 """Telling from a segment's bytes whether it is whole, torn by a crash, or damaged."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Small files that are replaced as a whole."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A snapshot is either complete under its name or refused, after any crash or corrupt byte."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 from collections.abc import Iterator

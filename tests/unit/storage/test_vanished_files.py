@@ -1,7 +1,5 @@
 """The log when another program takes its files away."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._consensus.log.wal import Wal

@@ -1,7 +1,5 @@
 """The log's writer in normal use, and alongside readers and the segment maker."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import random

@@ -1,7 +1,5 @@
 """The log's writer on a bad disk: recovery finds all that was synced, and perhaps later writes."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from random import Random

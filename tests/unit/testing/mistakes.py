@@ -1,7 +1,5 @@
 """Handlers that each make a mistake, and a machine that may do the same."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -1,7 +1,5 @@
 """A program with bugs that only some orders of commands expose."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Annotated

@@ -1,7 +1,5 @@
 """A debugger stops once in a handler, although every node runs it."""
 
-from __future__ import annotations
-
 import pdb
 import sys
 

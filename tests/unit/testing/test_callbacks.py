@@ -1,7 +1,5 @@
 """A test cluster calls `on_leader` and the other callbacks as real nodes do."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from pathlib import Path

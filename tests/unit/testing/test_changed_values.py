@@ -1,7 +1,5 @@
 """A value that changes on its way to or from a command is reported."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from fractions import Fraction
 

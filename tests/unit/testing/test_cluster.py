@@ -1,7 +1,5 @@
 """Commands, time and faults in a test cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import shlex

@@ -1,7 +1,5 @@
 """Hypothesis generates sequences of commands. A failing one is shrunk and printed as a test."""
 
-from __future__ import annotations
-
 import datetime as dt
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Each mistake that makes nodes diverge fails a user's test, with the name of the command."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast.testing import Cluster

@@ -1,7 +1,5 @@
 """A test cluster's node offers what a real one does, and can take its place in a program."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The examples in docs/testing.md and the WebSocket route of docs/web.md do what they say."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

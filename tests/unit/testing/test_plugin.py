@@ -1,7 +1,5 @@
 """The plugin as pytest finds it in an environment that has the package."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A test cluster runs real replicas, without their threads, files and endless timers."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

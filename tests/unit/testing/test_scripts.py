@@ -1,7 +1,5 @@
 """Scripts without a main guard: the twin process imports them, but must not run them again."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

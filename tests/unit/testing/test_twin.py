@@ -1,7 +1,5 @@
 """All tests share one twin process, and none may see the results of another."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

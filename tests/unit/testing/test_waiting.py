@@ -1,7 +1,5 @@
 """An expiring lock with waiters, which combines time, blocking calls and faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast import Machine, RaftException, read, write

@@ -1,7 +1,5 @@
 """An outage raises a critical alert, even if it leaves no node to report it. Needs promtool."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """What the page says about the cluster: its health, and the links to other members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

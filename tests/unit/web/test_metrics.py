@@ -3,8 +3,6 @@
 `python -m tests.unit.web.test_metrics` prints the table for docs/monitoring.md.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The texts of errors are replaced whole. `tests/e2e/test_page_privacy.py` provokes real ones."""
 
-from __future__ import annotations
-
 from pyraft_fast._server.web.public import public_figures
 
 

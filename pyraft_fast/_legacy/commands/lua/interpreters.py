@@ -1,7 +1,5 @@
 """Interpreters with the sandbox of levels 1 to 7."""
 
-from __future__ import annotations
-
 import re
 import struct
 from types import SimpleNamespace

@@ -4,8 +4,6 @@ Each function returns (True, result) or (False, message), so that Python excepti
 script.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable

@@ -5,8 +5,6 @@ hundred steps, and the node serves its clients between any two of them. The posi
 SCAN, so a key that exists throughout is found exactly once, whatever else is written meanwhile.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from itertools import islice

@@ -4,8 +4,6 @@ SLOWLOG GET shows other clients' arguments. The page may be on a wall, so it sho
 command's name, and its first key if the user may read that.
 """
 
-from __future__ import annotations
-
 import heapq
 import time
 from collections.abc import Reversible

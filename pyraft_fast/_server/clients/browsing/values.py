@@ -4,8 +4,6 @@ Secrets are recognized by their names, as for a machine's items: a field called 
 hidden, and a text is cut where it reaches `"password":`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import deque

@@ -24,8 +24,6 @@ ends such a client's blocking command, we close its connection. While the node i
 or cut off, we answer LOADING in place of those errors.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -25,8 +25,6 @@ reading its replies, which stops its commands until it has caught up. And it can
 `printf ... | nc` does, and still expect its answers.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final
 

@@ -5,8 +5,6 @@ or on CLIENT UNBLOCK. So a connection keeps such a future as `parked`, and ends 
 methods below. The subclasses are in `waiters`, `replicas` and `rdb_export`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast.future import Future

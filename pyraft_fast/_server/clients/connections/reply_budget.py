@@ -8,8 +8,6 @@ For example, 1,000 pipelined GETDELs of 1 MB each take a few kilobytes to send, 
 gigabyte of output. A write that is held back is tried again when earlier ones are answered.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._server.bounds import bounds

@@ -10,8 +10,6 @@ the key "quit_after_send" sends its value, and then closes the connection.
 Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

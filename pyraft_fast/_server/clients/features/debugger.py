@@ -5,8 +5,6 @@ the script's changes to be thrown away. So the connection runs nothing more unti
 SCRIPT DEBUG NO or RESET.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._server.clients.connections.connection import Connection

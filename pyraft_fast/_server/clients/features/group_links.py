@@ -6,8 +6,6 @@ HELLO and PROVE are a handshake in which the other node proves that it has the c
 CALL carries a request. The handler checks the caller's rights itself, so the command needs no AUTH.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyraft_fast._commands.spec import Commands

@@ -4,8 +4,6 @@ The handler runs as a normal read, copies what it needs and returns a future. It
 answer in steps, while only its own client waits.
 """
 
-from __future__ import annotations
-
 from pyraft_fast._server.clients.program.calls import Call, CallQueue
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadMode

@@ -5,8 +5,6 @@ without their secrets. It does not show writes that arrive from other nodes thro
 Replies match Redis 7.2.
 """
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Final
 

@@ -8,8 +8,6 @@ When the log changes a user, its connections follow at once on every node. A wai
 now forbidden is refused. A client is closed if its user is gone, or may not hear its channels.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from typing import Any

@@ -8,8 +8,6 @@ missing and the client reports an error. No stream of writes follows, so replica
 The protocol has no place for a warning, so the node logs which keys Redis cannot hold.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import secrets

@@ -11,8 +11,6 @@ the guaranteed number, and lowers its goal to the number of peers whose progress
 So `WAIT 99 0` ends once all peers have the writes, and a follower waits for no peer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Final, cast

@@ -13,8 +13,6 @@ and asks only one of the nodes for the master. So such a pattern gets the events
 asked any node for the master, which the cluster remembers as the setting `sentinel-clients`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final

@@ -11,8 +11,6 @@ The file holds `[cluster id, rules]`. The rules are None if they were too large,
 since the last save. A node that starts with such a file allows nothing until it has caught up.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

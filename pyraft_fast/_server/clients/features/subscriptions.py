@@ -8,8 +8,6 @@ RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a su
 A subscription's *kind* is the prefix of its command: "" (NAMED), "p" (PATTERN) or "s" (SHARDED).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -8,8 +8,6 @@ As in Redis, a key is invalidated once until it is read again. Clients in BCAST 
 invalidations for all keys with their prefixes.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, cast

@@ -7,8 +7,6 @@ OPTIN tracks only the command after CLIENT CACHING YES, and OPTOUT all but the o
 CACHING NO. NOLOOP leaves out the client's own changes. `find` returns None while tracking is off.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyraft_fast._base.limits import TRACKED_PREFIXES_MAX

@@ -22,8 +22,6 @@ EXEC starts a transaction in one of four ways:
 To the connection, all of it is one command with one reply.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final
 

@@ -21,8 +21,6 @@ A write is tried as a no-op, without the log, while its command's `noop_score` i
 set that score to steer each attempt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

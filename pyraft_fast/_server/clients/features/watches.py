@@ -11,8 +11,6 @@ UNWATCH and DISCARD are answered at once. Once a second, this node proposes an e
 its unused watches, including those from before a restart.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyraft_fast._base.limits import WATCH_BYTES_MAX

@@ -17,8 +17,6 @@ that exists only in RESP is returned in the form of `node.request` (`as_bypass`)
 array becomes None.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -14,8 +14,6 @@ machine's command or changes what a command looks at. And a read must change not
 commands depend on, because a signal handler may interrupt it anywhere.
 """
 
-from __future__ import annotations
-
 import contextlib
 from contextvars import Context
 from threading import Lock, get_ident

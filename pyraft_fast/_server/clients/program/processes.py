@@ -6,8 +6,6 @@ process. Calls are numbered, so answers may return in any order. `_calling.proce
 the messages.
 """
 
-from __future__ import annotations
-
 import socket
 from asyncio import Transport
 from collections.abc import Callable

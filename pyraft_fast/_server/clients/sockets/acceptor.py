@@ -8,8 +8,6 @@ error. The kernel hands out the lowest free number, so a high one shows that all
 whether by clients, TLS handshakes or the program.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -11,8 +11,6 @@ A command that has to wait stays in the input, and `client.state` gets the reaso
 connection calls `pump` again when that may have ended; see `connection_state`. Loop thread only.
 """
 
-from __future__ import annotations
-
 from asyncio import Transport
 from typing import Any
 

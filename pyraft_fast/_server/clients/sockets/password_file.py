@@ -1,7 +1,5 @@
 """Follows `--requirepass-file`, so that changing the password needs no restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

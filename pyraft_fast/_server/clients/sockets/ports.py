@@ -4,8 +4,6 @@ A listener uses TLS if its port is `--tls-port`. If that is the main port too, t
 access. Certificates and the password are reloaded when their files change, without a restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import socket

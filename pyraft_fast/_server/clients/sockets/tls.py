@@ -7,8 +7,6 @@ The base class `Tunnel` does the handshake and the encryption, and calls the pro
 counts as a client only once its handshake has succeeded.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ The limits may come from msgspec, annotated-types or pydantic, which disagree in
 model that pydantic accepts must be storable, so we let pydantic judge the limits that are its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final

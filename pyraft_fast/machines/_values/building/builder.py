@@ -5,8 +5,6 @@ around it, for example. `Context` holds such surroundings, and `within` changes 
 descent.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple

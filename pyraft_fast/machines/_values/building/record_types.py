@@ -4,8 +4,6 @@ All uses of a record within one graph share its codec. That is registered before
 built, so a record that contains itself makes a cycle in the graph, and no endless descent.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from inspect import get_annotations

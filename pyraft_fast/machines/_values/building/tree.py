@@ -4,8 +4,6 @@
 then decides by the outermost type, such as the `list` in `list[Order]`.
 """
 
-from __future__ import annotations
-
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from enum import EnumMeta

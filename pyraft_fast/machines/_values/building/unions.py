@@ -12,8 +12,6 @@ The first three are *merged* unions. The functions that try them raise TypeError
 needed.
 """
 
-from __future__ import annotations
-
 import io
 import operator
 import typing

@@ -1,8 +1,6 @@
 # cython: wraparound=False
 """The interface of all codecs, and the wrapper that adds constraints to one."""
 
-from __future__ import annotations
-
 from collections import abc
 from collections.abc import Callable, Iterator
 from typing import Any, Final

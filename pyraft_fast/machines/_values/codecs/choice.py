@@ -10,8 +10,6 @@ Only records have room for a tag. A union such as `list[int] | set[int]` needs `
 instead.
 """
 
-from __future__ import annotations
-
 from collections import abc, deque
 from typing import Any
 

@@ -6,8 +6,6 @@ need more care. They are sorted, so that equal sets give equal bytes. And a stor
 two of its compound elements have become equal, since one of them would vanish in silence.
 """
 
-from __future__ import annotations
-
 from collections import abc, deque
 from typing import Any, Final
 

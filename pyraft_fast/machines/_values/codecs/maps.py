@@ -10,8 +10,6 @@ If two different keys came back from the state as one, an item would vanish in s
 equal.
 """
 
-from __future__ import annotations
-
 import re
 from collections import abc
 from typing import Any, Final

@@ -12,8 +12,6 @@ Throughout, `entries` are a record's data by stored name, `fields` are its value
 `items` are the entries in the order of declaration, with UNSET for an absent one.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -9,8 +9,6 @@ from an instance to its data, and `RecordCodec` the way back. We work out here a
 know of the class, so that they need not inspect it for each value.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import abc
 from collections.abc import Callable

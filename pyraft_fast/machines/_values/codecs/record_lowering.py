@@ -12,8 +12,6 @@ pydantic keeps a model's extras in the attribute EXTRA, and the names of the fie
 or assigned in FIELDS_SET.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import UNSET, ValidationError

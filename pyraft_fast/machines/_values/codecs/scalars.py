@@ -11,8 +11,6 @@ A pass with `is_legacy` must store and refuse exactly as release 0.6 does, so it
 `standard_values.standard`.
 """
 
-from __future__ import annotations
-
 from collections import abc
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal

@@ -10,8 +10,6 @@ A renamed field has two names. In `subject: Annotated[str, Stored(name="title")]
 *shown* name, "subject".
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import ValidationError

@@ -8,8 +8,6 @@ There are four ways. `take` accepts the result of each, and the last three are s
     copy           new objects, for a caller in this process. `Unshared` marks them as its own
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The attributes and steps that all conversions of a type share."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyraft_fast._native._msgpack import new_reader, new_writer

@@ -10,8 +10,6 @@ In a type such as `str | None`, the keys None and "null" would share a name. Suc
 `escapes_null`, and the string gets a backslash.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from enum import Enum

@@ -8,8 +8,6 @@ compares the result with the bytes from `before`. An unchanged value must theref
 bytes.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from enum import Enum
 from typing import Any, Final

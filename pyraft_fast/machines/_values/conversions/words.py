@@ -11,8 +11,6 @@ replaces the word with a prepared one. So a write that runs twice gets the same 
 `read` need not check constraints.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

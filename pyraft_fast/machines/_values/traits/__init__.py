@@ -8,8 +8,6 @@ one topic.
 We inspect a type through its codecs, all of which `Codec.walk` yields.
 """
 
-from __future__ import annotations
-
 from pyraft_fast.machines._values.codecs import Codec
 from pyraft_fast.machines._values.model_codecs import PydanticCodec
 from pyraft_fast.machines._values.tagged import Tagged

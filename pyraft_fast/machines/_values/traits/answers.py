@@ -9,8 +9,6 @@ restores them from the declared type. That does not work for every type:
     bool | int, or Any   yes             yes          marks them as booleans for a Python caller
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import inspect as msgspec_types

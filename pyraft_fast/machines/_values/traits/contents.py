@@ -3,8 +3,6 @@
 The other groups of traits are derived from these lists.
 """
 
-from __future__ import annotations
-
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar

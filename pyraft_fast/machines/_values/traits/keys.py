@@ -12,8 +12,6 @@ with `==`. For these types, the two can disagree:
     escapes_null         None and "null"                     escapes the string
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import PurePath
 from typing import Any, Final

@@ -15,8 +15,6 @@ compares that list afterwards, which works only for classes whose insides it kno
 The last row excludes the classes that `immutable` lists, such as `Path`.
 """
 
-from __future__ import annotations
-
 from msgspec import UnsetType
 
 from pyraft_fast.machines._values.codecs import Codec

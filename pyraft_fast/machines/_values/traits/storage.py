@@ -1,7 +1,5 @@
 """Tells which extra work a type's values need in a machine's state."""
 
-from __future__ import annotations
-
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec

@@ -4,8 +4,6 @@ A Redis client sends only text. Its `[1,2]` is JSON if the parameter is a `list[
 string if it is a `str`. So these flags concern only the outermost type.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import inspect as msgspec_types

@@ -1,7 +1,5 @@
 """A call through `self.other` behaves like a call from outside."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import dataclass, field
 from typing import Annotated, Any

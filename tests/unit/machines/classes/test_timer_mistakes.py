@@ -1,7 +1,5 @@
 """The first mistakes with timers get a message with the fix, and that fix works."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

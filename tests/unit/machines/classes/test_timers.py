@@ -1,7 +1,5 @@
 """A timer runs its write once, at its time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta

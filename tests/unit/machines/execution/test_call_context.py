@@ -1,7 +1,5 @@
 """A call never sees the context variables or the decimal settings that an earlier one has left."""
 
-from __future__ import annotations
-
 import decimal
 from contextvars import ContextVar
 

@@ -1,7 +1,5 @@
 """The changes of a write: as later writes see them in flight, and as the log carries them."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

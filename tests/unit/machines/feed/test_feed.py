@@ -1,7 +1,5 @@
 """The change feed adds up to the state, however late or slow its readers are."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

@@ -1,7 +1,5 @@
 """A bad cursor raises InvalidCursor, so that a web service can tell it from a bug of its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`Index.by_key`: pages, prefixes and ranges of the keys."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal

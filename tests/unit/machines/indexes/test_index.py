@@ -1,7 +1,5 @@
 """Ordered indexes."""
 
-from __future__ import annotations
-
 import base64
 import random
 from dataclasses import dataclass

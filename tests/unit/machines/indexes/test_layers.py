@@ -1,7 +1,5 @@
 """Indexes and the order of keys follow long commands, and the calls in flight before them."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A query means what it seems to, or says that it does not."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, make_dataclass
 from ipaddress import IPv4Address
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Runs many generated programs: `python -m tests.unit.machines.programs --seeds 500`."""
 
-from __future__ import annotations
-
 import argparse
 
 from tests.unit.machines.programs.drawing import Drawing

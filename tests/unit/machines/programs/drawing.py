@@ -1,7 +1,5 @@
 """Draws a whole program from a seed."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Draws types, and values at their limits, as source text."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

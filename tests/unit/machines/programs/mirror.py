@@ -1,7 +1,5 @@
 """A copy of a machine's state that is made from its change feed alone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast import Machine

@@ -1,7 +1,5 @@
 """A machine's state as plain Python objects. Indexes filter and sort, and undoing is a copy."""
 
-from __future__ import annotations
-
 import enum
 from collections import Counter, defaultdict
 from collections.abc import Callable

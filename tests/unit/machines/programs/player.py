@@ -17,8 +17,6 @@
 The change feed must add up to the same state.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The names that a generated program can use, and how its statements are run and compared."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import sys

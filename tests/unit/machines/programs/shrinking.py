@@ -1,7 +1,5 @@
 """Turns a failing program into a short script that fails in the same way."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pprint import pformat

@@ -1,7 +1,5 @@
 """Draws the statements of a generated program."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Ordinary Python in a machine's class: attributes, caches, collections, keywords and `except`."""
 
-from __future__ import annotations
-
 import copy
 import functools
 import sys

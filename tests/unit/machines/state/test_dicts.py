@@ -1,7 +1,5 @@
 """A machine's dicts act like Python's."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections import Counter, defaultdict
 from copy import copy, deepcopy

@@ -1,7 +1,5 @@
 """The author says whether an item keeps its expiry, and is asked to if the code does not."""
 
-from __future__ import annotations
-
 import operator
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What a write stores depends on the cluster's level."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from zoneinfo import ZoneInfo
 

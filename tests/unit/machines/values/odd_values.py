@@ -1,7 +1,5 @@
 """A script that gives the compiled modules values which could overflow the C stack."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A model whose validator expects aliases is taken as an argument, and still checked."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import BaseModel, Field, model_validator
 from pydantic.alias_generators import to_camel

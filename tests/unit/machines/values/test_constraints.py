@@ -1,7 +1,5 @@
 """Constraints in annotations, and pydantic's models and dataclasses."""
 
-from __future__ import annotations
-
 import inspect
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A stored value reads the same for ever, however defaults, enums and names change."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field, make_dataclass
 from enum import Enum

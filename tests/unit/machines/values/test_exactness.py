@@ -1,7 +1,5 @@
 """A value that fits its type comes back equal. One that cannot is refused, and never changed."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import InitVar, dataclass

@@ -1,7 +1,5 @@
 """A record's hook runs at every load, and changes no stored field."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import dataclass
 from typing import Any

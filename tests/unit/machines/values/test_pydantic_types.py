@@ -1,7 +1,5 @@
 """Whatever pydantic can write and read is stored, sent and answered exactly."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import OrderedDict

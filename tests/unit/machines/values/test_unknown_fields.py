@@ -1,7 +1,5 @@
 """Fields that no node knows stay with their object, their key, or an equal copy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import make_dataclass, replace

@@ -1,7 +1,5 @@
 """What is stored comes back as it was."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal

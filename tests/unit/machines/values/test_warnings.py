@@ -1,7 +1,5 @@
 """A value that is accepted although it changes is reported once, with its place."""
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import make_dataclass

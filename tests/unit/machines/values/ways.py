@@ -1,7 +1,5 @@
 """The ways that a value takes: into the state, as an argument, and as an answer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pydantic import create_model

@@ -1,7 +1,5 @@
 """A node knows who calls it, and stores only what some class declares."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime, timezone

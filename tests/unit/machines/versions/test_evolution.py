@@ -1,7 +1,5 @@
 """Changes that need no migration, and the advice for those that a release has left out."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Changes to a program, and unlucky timings, that must not cost any data."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import make_dataclass
 from itertools import islice

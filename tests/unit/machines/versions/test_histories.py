@@ -4,8 +4,6 @@ A release may be refused, and a read may get TRYAGAIN. Every other read must giv
 meaning that it was stored with.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import make_dataclass

@@ -1,7 +1,5 @@
 """A migration keeps all that is stored, or else it is refused."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

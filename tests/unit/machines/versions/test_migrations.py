@@ -1,7 +1,5 @@
 """Schemas and migrations, step by step."""
 
-from __future__ import annotations
-
 import importlib
 import random
 import sys

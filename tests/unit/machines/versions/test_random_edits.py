@@ -6,8 +6,6 @@ identity and in its unit, or else the plan must list its path as deleted or no l
 all declarations in place, the check must pass.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, make_dataclass, replace
 from random import Random
 from typing import Annotated

@@ -1,7 +1,5 @@
 """A release that removes one field and adds another is asked which it means."""
 
-from __future__ import annotations
-
 from dataclasses import make_dataclass
 from typing import Annotated, Any
 

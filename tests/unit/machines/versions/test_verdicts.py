@@ -1,7 +1,5 @@
 """The plan of a release, as a test gets it from its cluster."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field, make_dataclass
 from datetime import date

@@ -1,7 +1,5 @@
 """Databases work as in Redis and match on every node. No client lands in database 0 by mistake."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A write that the system fails on one node is never taken for the write's result."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

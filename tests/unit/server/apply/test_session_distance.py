@@ -1,7 +1,5 @@
 """The stage keeps a batch only for as long as its session can still take it."""
 
-from __future__ import annotations
-
 from pyraft_fast._server.writes.sessions import Sessions
 
 

@@ -1,7 +1,5 @@
 """The session rule: a batch takes effect once, in order, and never across a gap."""
 
-from __future__ import annotations
-
 import random
 
 from pyraft_fast._server.writes.sessions import DUPLICATE, FRESH, GAP, STALE, Sessions

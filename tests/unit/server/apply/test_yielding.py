@@ -1,7 +1,5 @@
 """Between records that no client awaits, the applier yields the CPU, but not most of the time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

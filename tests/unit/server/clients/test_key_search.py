@@ -1,7 +1,5 @@
 """The status page's search for keys."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds

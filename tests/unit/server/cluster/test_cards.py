@@ -1,7 +1,5 @@
 """The notes with a member's release, page, lags and times."""
 
-from __future__ import annotations
-
 from pyraft_fast._base.limits import DIGESTS_BYTES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._base.serialization import packb
 from pyraft_fast._server.cluster.cards import FRESH_SECONDS, HEAD, WRITES_MAX, Cards

@@ -1,7 +1,5 @@
 """The cluster's time: what the majority of wall clocks say, and how a leader uses that."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

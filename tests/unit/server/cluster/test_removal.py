@@ -1,7 +1,5 @@
 """A removed node answers all waiting commands at once, and reports that it was removed."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The digest comparer, tested on fake nodes that may or may not receive each other's reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from threading import RLock
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The monitor in a node with fake peers: what it sends, and what it says when it stops the node."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Outcomes of a program's commands and of scripts: what they cover, and what a replay does."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Programs may wrap the handlers of built-in commands, or give them other names."""
 
-from __future__ import annotations
-
 import functools
 from pathlib import Path
 from typing import Any

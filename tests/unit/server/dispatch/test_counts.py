@@ -1,7 +1,5 @@
 """A call is counted once, under the name that its caller used."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyraft_fast._commands.fingerprint import mark_intended

@@ -1,7 +1,5 @@
 """A handler works in database 0, unless it asks for its caller's."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

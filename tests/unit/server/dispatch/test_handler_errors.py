@@ -1,7 +1,5 @@
 """Errors that a handler causes name that handler."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

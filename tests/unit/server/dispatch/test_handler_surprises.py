@@ -1,7 +1,5 @@
 """A handler that falls into a common trap is told so, and the advice that it gets works."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

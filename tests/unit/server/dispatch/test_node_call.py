@@ -1,7 +1,5 @@
 """`node.call` does in a handler what `redis.call` does in a script, and what a client does."""
 
-from __future__ import annotations
-
 import enum
 import inspect
 import random

@@ -1,7 +1,5 @@
 """RAFT.ONCE: a repeated write gets its original reply, and a late one is refused."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pipelined commands that take different paths are neither reordered nor left unanswered."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

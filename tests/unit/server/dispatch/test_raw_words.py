@@ -1,7 +1,5 @@
 """A name may change its meaning between the parsing of a command and its run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The leaders of groups are spread only where priorities would leave them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

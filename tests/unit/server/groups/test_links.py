@@ -1,7 +1,5 @@
 """The error of a call to another group, when its members fail in different ways."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import AsyncMock, MagicMock
 

@@ -1,7 +1,5 @@
 """Slots go only where they are safe, and all that belongs to them goes along."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

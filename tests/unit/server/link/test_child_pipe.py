@@ -1,7 +1,5 @@
 """The serving side knows whether the consensus process has read everything in its pipe."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What clients are told, and what happens, when consensus loses, repeats, stalls or dies."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Serving tells consensus whether its clients are waiting for writes made on other nodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.unit.server.fake import eventually, running

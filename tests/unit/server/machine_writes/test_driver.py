@@ -1,7 +1,5 @@
 """The driver proposes a batch again only if it has to, and disturbs no other batch."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

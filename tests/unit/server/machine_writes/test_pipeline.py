@@ -5,8 +5,6 @@ earlier attempt, and the first state has the id "S". So "a2' on a1" is the secon
 which was executed on the state that a1 leaves.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from pyraft_fast._commands.envelope import NumberedWrite

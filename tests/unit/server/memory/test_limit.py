@@ -1,7 +1,5 @@
 """A node that is out of memory: what it refuses, what still works, and which keys it evicts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Values that an in-process caller passes or receives never alias the stored data."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict, defaultdict, namedtuple
 from collections.abc import Callable

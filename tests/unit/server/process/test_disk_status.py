@@ -1,7 +1,5 @@
 """Monitors that were made for Redis learn of a full disk from the AOF's status."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyraft_fast._commands.admin.info import do_info

@@ -1,7 +1,5 @@
 """Starting, snapshots, expiry, callbacks and stopping of an engine."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

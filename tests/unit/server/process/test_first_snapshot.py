@@ -1,7 +1,5 @@
 """The first snapshot of a new cluster has all data of its source, with the right times."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Log lines never block a node, and a client's text stays text in the log, INFO and metrics."""
 
-from __future__ import annotations
-
 import io
 import logging
 import os

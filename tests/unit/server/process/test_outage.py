@@ -1,7 +1,5 @@
 """Losing the majority is a warning, and an ordinary election is not."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from pyraft_fast._config.settings import Settings

@@ -1,7 +1,5 @@
 """What a node reports when it is reachable from outside, and which clients protected mode bars."""
 
-from __future__ import annotations
-
 import socket
 from functools import partial
 from pathlib import Path

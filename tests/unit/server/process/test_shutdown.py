@@ -1,7 +1,5 @@
 """A clean shutdown, step by step. No outcome is left unknown, and nothing waits forever."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from pathlib import Path

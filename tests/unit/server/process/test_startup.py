@@ -1,7 +1,5 @@
 """What a node clears away before it starts."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

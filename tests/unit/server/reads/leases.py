@@ -1,7 +1,5 @@
 """The clock, roles and lease that decide when a fake node may serve a read."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyraft_fast._ipc.pipe import RoleStatus

@@ -1,7 +1,5 @@
 """Reads that run in the thread of their caller: when they may, and what they must not see."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Read handlers must not change data. The store refuses the change, or else it is reported."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """For each read level: which reads need a round, which may run, and which must wait."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

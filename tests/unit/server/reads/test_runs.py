@@ -1,7 +1,5 @@
 """Consecutive reads travel as one run, and each is still admitted, counted and timed by itself."""
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -1,7 +1,5 @@
 """When the lease in shared memory is enough to serve a read without asking consensus."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Repairs in a node with fake peers: what it declares, and what the entry does."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

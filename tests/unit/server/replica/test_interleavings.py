@@ -6,8 +6,6 @@ installed, and the node's shutdown. PYRAFT_FAST_INTERLEAVINGS=20000 runs that ma
 PYRAFT_FAST_INTERLEAVING=4711 runs that one seed.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When a node counts as ready, in its own view and in that of its peers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

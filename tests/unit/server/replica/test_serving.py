@@ -1,7 +1,5 @@
 """Clients against a serving loop whose consensus answers in the same process."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 from typing import Any

@@ -1,8 +1,6 @@
 """The serving loop's work per command: single rules, and random scripts on which the compiled code
 must match its sources."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

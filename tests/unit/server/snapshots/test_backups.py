@@ -1,7 +1,5 @@
 """Clients fetch backups from a node at their own pace, or abandon them."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

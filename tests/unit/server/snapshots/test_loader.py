@@ -1,7 +1,5 @@
 """Events while a snapshot is loading, and what happens to waiting commands when the node stops."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A snapshot with long values is loaded in short steps."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """When automatic snapshots are due."""
 
-from __future__ import annotations
-
 import time
 from itertools import pairwise
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A child that hangs costs nothing but itself."""
 
-from __future__ import annotations
-
 import signal
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A snapshot, a copy or a backup counts only after it has been read back."""
 
-from __future__ import annotations
-
 import os
 import queue
 import threading

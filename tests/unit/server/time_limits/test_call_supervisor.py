@@ -1,7 +1,5 @@
 """Bad writes with real threads, children and files. The scenarios cover whole clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

@@ -1,7 +1,5 @@
 """The watchdog's thread, and slow reads. Slow writes are in `test_call_supervisor`."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The pure rules for what nodes agree on."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A node that cannot run what the log asks for: what it does, and when."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The commands and corrections since Redis 7.0, where they depend on serving."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from pathlib import Path

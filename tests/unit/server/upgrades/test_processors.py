@@ -1,7 +1,5 @@
 """Nodes tell each other their processors, and warn of a mix."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock
 
 import pytest

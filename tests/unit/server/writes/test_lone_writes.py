@@ -1,7 +1,5 @@
 """A program's lone write goes to consensus from its own thread, in order with everything else."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Writes that change nothing bypass the log, and get the same reply as they would through it."""
 
-from __future__ import annotations
-
 import functools
 import random
 import socket

@@ -1,7 +1,5 @@
 """When the proposer closes a batch, tested on a loop that is driven by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

@@ -1,7 +1,5 @@
 """The parser, the machine and the mirror, without sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from random import Random

@@ -1,7 +1,5 @@
 """The rules of sessions, on virtual time: whole servers without sockets, on a test cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import io

@@ -1,7 +1,5 @@
 """What a node does about clients that are too many, or too slow to read."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import socket

@@ -1,7 +1,5 @@
 """What a configuration file restricts on a running node: users, names of commands, and buffers."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The states of a connection: what each allows, and what ends it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyraft_fast._server.clients.connections.connection_state import (

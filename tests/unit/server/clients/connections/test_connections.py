@@ -1,7 +1,5 @@
 """Connection commands, authentication, limits and disconnects."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import socket

@@ -1,7 +1,5 @@
 """Replies wait on the output stage for the end of the turn, but never for a slow command."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

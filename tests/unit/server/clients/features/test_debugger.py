@@ -1,7 +1,5 @@
 """A script that its user means to debug must not run for real."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

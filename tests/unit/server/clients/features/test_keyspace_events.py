@@ -1,7 +1,5 @@
 """Keyspace notifications on one node: when they are sent, and that they are free when unused."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

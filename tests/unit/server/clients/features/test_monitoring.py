@@ -1,7 +1,5 @@
 """SLOWLOG, LATENCY, MONITOR and the statistics in INFO are accurate and reveal no passwords."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

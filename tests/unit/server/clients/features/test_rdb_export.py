@@ -1,7 +1,5 @@
 """An export names every key that it leaves out."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock
 
 import pytest

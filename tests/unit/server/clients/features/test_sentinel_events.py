@@ -1,7 +1,5 @@
 """What a node publishes on Sentinel's channels."""
 
-from __future__ import annotations
-
 from pyraft_fast._commands.notifications.channels import PATTERN, Channels, PubSubMessage
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.clients.features.sentinel_events import SentinelEvents

@@ -1,7 +1,5 @@
 """CLIENT and other commands with subcommands give the same replies and errors as redis-server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

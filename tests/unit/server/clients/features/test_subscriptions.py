@@ -1,7 +1,5 @@
 """Pub/sub on one node: replies match Redis, and the right subscribers get each message."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import re

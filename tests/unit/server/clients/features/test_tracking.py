@@ -1,7 +1,5 @@
 """Client-side caching: invalidations match those of Redis, and no client keeps a stale value."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import random

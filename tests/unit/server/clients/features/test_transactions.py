@@ -1,7 +1,5 @@
 """MULTI and EXEC: replies match Redis, and a transaction is one atomic log entry."""
 
-from __future__ import annotations
-
 import random
 import select
 import threading

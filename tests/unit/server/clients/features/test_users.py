@@ -1,7 +1,5 @@
 """Users on a node's client port: their permissions, and what happens to their connections."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which blocked clients are retried when data arrive on a key that many wait for."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Blocked callers miss nothing that arrives for them, and lose nothing that was popped."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

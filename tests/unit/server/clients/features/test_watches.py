@@ -1,7 +1,5 @@
 """WATCH gives the same results as Redis, agrees on every node, and leaves no state behind."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The client port: which connections it accepts, and what it does when resources run out."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

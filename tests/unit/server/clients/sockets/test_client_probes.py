@@ -1,7 +1,5 @@
 """What client libraries and monitors ask a running node."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A password changes by editing its file, while the node serves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

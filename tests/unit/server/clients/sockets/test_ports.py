@@ -1,7 +1,5 @@
 """The addresses that a node listens on."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 
