@@ -39,7 +39,7 @@ class PingMonitor(raft.RaftNode):
             _, writer = await asyncio.wait_for(asyncio.open_connection(host, int(port)), 1.0)
             writer.close()
             fails = 0
-        except (OSError, ValueError, asyncio.TimeoutError):
+        except TimeoutError, OSError, ValueError:
             fails = self.fails.get(target, 0) + 1
         if self.fails.get(target) != fails:
             await self.vote(target, fails)

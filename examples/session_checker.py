@@ -17,7 +17,7 @@ from pyraft_fast import raft
 def report(name, last_seen, lifetime):
     try:
         age = time.time() - float(last_seen)
-    except (TypeError, ValueError):  # anybody may set such a key
+    except TypeError, ValueError:  # anybody may set such a key
         print(f"session {name} holds no time: {last_seen!r}", flush=True)
         return
     word = "ok" if age < lifetime else "EXPIRED"

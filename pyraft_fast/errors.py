@@ -192,7 +192,7 @@ def text_of(error: BaseException) -> str:
     """`str(error)`, even if a program's `__str__` raises."""
     try:
         return str(error)
-    except (Exception, SystemExit):
+    except Exception, SystemExit:
         return "(no text)"
 
 

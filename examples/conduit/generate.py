@@ -5,14 +5,14 @@ import asyncio
 import json
 import random
 from collections.abc import Callable, Iterable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 from conduit.auth import hash_password
 
-START = datetime(2022, 1, 1, tzinfo=timezone.utc)
+START = datetime(2022, 1, 1, tzinfo=UTC)
 TAGS = 5000
 
 Row = dict[str, Any]

@@ -174,7 +174,7 @@ def module_tree(module: str) -> ast.Module | None:
         if hasattr(home, "__file__") or not file_of(module).endswith(".py"):
             return parse_source(read_source(home))
         return parse_source(Path(file_of(module)).read_bytes())
-    except (OSError, TypeError, SyntaxError, ValueError):
+    except OSError, TypeError, SyntaxError, ValueError:
         return None
 
 

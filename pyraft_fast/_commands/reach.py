@@ -263,7 +263,7 @@ def _unquoted(annotation: ast.expr) -> ast.expr:
     if isinstance(annotation, ast.Constant) and isinstance(annotation.value, str):
         try:
             return ast.parse(annotation.value, mode="eval").body
-        except (SyntaxError, ValueError):
+        except SyntaxError, ValueError:
             return annotation
     if isinstance(annotation, ast.Subscript) and "Literal" not in ast.unparse(annotation.value):
         annotation.slice = _unquoted(annotation.slice)

@@ -406,7 +406,7 @@ def _docstring(name: str, function: Callable[..., object]) -> str:
         return ast.get_docstring(source) or ""
     except TypeError:  # a lambda, or another callable that has none
         return ""
-    except (OSError, SyntaxError):
+    except OSError, SyntaxError:
         get_logger(__name__).warning(
             "the keys of handler %r are unknown, because Python has dropped its docstring and its "
             "source cannot be read; use -O instead of -OO, or PYTHONOPTIMIZE=1",

@@ -229,7 +229,7 @@ def _election_range(value: object) -> tuple[int, int]:
     try:
         least, *more = map(read, ends)  # type: ignore[call-overload]
         (most,) = more or [read(2 * least)]
-    except (ConfigError, TypeError, ValueError):
+    except ConfigError, TypeError, ValueError:
         least = most = 0  # leads to the error below, which explains the whole format
     if least >= most:
         raise ConfigError(
@@ -989,7 +989,7 @@ class Settings:
         return {name: getattr(self, name) for name in names}
 
     @classmethod
-    def from_serving(cls, given: Mapping[str, Any]) -> "Settings":
+    def from_serving(cls, given: Mapping[str, Any]) -> Settings:
         """Rebuild and check the settings that `for_consensus` has given. Raises ConfigError."""
         own = {"load", "segment_bytes"} & set(given)  # the constructor does not take these
         try:

@@ -46,7 +46,7 @@ class Sandbox:
         """
         try:
             return self._child.channel.recv_bytes() if self._child.channel.poll(seconds) else None
-        except (EOFError, OSError):
+        except EOFError, OSError:
             ending = self.close()
         if ending == describe_exit(-signal.SIGALRM):
             raise TimeoutError

@@ -39,7 +39,7 @@ def has_spare_memory() -> bool:
     """Whether this process could still grow by a good deal."""
     try:
         mmap.mmap(-1, SPARE_BYTES, mmap.MAP_PRIVATE).close()
-    except (OSError, MemoryError):
+    except OSError, MemoryError:
         return False
     return True
 

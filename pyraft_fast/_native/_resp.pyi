@@ -1,9 +1,9 @@
 """RESP: bytes to commands and replies, values to bytes."""
 
 from collections.abc import Iterable
-from typing import Any, NoReturn, TypeAlias, final
+from typing import Any, NoReturn, Self, TypeAlias, final
 
-from typing_extensions import Self, disjoint_base
+from typing_extensions import disjoint_base
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 

@@ -118,7 +118,7 @@ def _has_saved_source(report: str) -> bool:
 def _changed_ns(path: str) -> int:
     try:
         return os.stat(path).st_ctime_ns
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

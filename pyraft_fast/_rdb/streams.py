@@ -142,7 +142,7 @@ def _read_block(first: bytes, parts: list[str]) -> list[Any]:
                 block += (*entry_id, 2 * len(names))
                 for pair in zip(names, values, strict=True):
                     block += pair
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise BadPayload("entries of a stream are damaged") from None
     return block
 

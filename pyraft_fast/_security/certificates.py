@@ -92,7 +92,7 @@ class Contexts:
         if self._ciphers:
             try:
                 context.set_ciphers(self._ciphers)
-            except (ssl.SSLError, ValueError):
+            except ssl.SSLError, ValueError:
                 raise ConfigError("--tls-ciphers names no cipher of TLS 1.2") from None
         if (file := self._authority) is not None:
             try:

@@ -7,7 +7,7 @@ import base64
 import codecs
 import re
 from collections.abc import Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import MIB
@@ -76,7 +76,7 @@ class PemFile:
         """Return the certificates in the file, at least one. Raises ConfigError."""
         try:
             found = [_decode(base64.b64decode(body)) for body in BODY.findall(self._data)]
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             found = []
         if not found:
             raise ConfigError(self.fault(CERTIFICATE) or f"{self.name} has a damaged certificate")
@@ -111,4 +111,4 @@ def _seconds(tag: int, content: bytes) -> float:
     text = content.decode()
     if tag == SHORT_YEAR_TAG:  # these run from 1950 to 2049
         text = ("20" if text < "50" else "19") + text
-    return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=timezone.utc).timestamp()
+    return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC).timestamp()

@@ -143,7 +143,7 @@ def leads_to(path: str, fd: int) -> bool:
     """Whether `path` names the file that is open as `fd`. Raises OSError."""
     try:
         return os.path.samestat(os.stat(path), os.fstat(fd))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
 
 

@@ -63,7 +63,7 @@ class ProgramFiles:
         """Load what an earlier run has recorded. Release 0.9 has recorded nothing."""
         try:
             self._recorded = dict(json.loads(read_file(self._disk, self._path)))
-        except (OSError, TypeError, ValueError):
+        except OSError, TypeError, ValueError:
             self._recorded = {}
 
     def loaded(self) -> dict[str, int]:

@@ -48,6 +48,6 @@ def read_small(path: str, disk: Disk = OS_DISK) -> Any:
         if crc32c(data).to_bytes(CHECK_BYTES, "little") != check:
             return None
         (value,) = unpackb(data)
-    except (OSError, RaftException, TypeError, ValueError):
+    except OSError, RaftException, TypeError, ValueError:
         return None
     return value

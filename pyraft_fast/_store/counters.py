@@ -109,7 +109,7 @@ def advanced(state: State, counter: Counter, floor: int) -> State | None:
     changed: State = defaultdict(dict, {part: dict(items) for part, items in state.items()})
     try:
         value = counter.advance(changed, max(floor, _get(state, counter.field)))
-    except (msgspec.DecodeError, TypeError, ValueError):
+    except msgspec.DecodeError, TypeError, ValueError:
         return None
     _set(changed[""], counter.field, value)
     return changed

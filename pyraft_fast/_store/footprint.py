@@ -30,7 +30,7 @@ def resident_bytes() -> tuple[int, int]:
     try:
         with open("/proc/self/statm", encoding="ascii") as file:
             resident, shared = map(int, file.read().split()[1:3])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0, 0
     page = os.sysconf("SC_PAGE_SIZE")
     return resident * page, (resident - shared) * page

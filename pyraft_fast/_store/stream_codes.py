@@ -120,9 +120,7 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     return value
 
 
-def _thaw_group(
-    group: ConsumerGroup, names: list[Any], pending: list[int]
-) -> Generator[None, None, None]:
+def _thaw_group(group: ConsumerGroup, names: list[Any], pending: list[int]) -> Generator[None]:
     consumers = [Consumer(names[at], names[at + 1]) for at in range(0, len(names), 2)]
     group.consumers = {consumer.name: consumer for consumer in consumers}
     for at in range(0, len(pending), 5):

@@ -48,7 +48,7 @@ def may_be_timer(store_name: object, stored: object) -> bool:
         return False
     try:
         fields = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return False
     return "." in store_name and fields.keys() - {"clock"} == TIMER_FIELDS
 

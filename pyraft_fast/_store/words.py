@@ -170,7 +170,7 @@ def _float_of(word: str, error: str) -> float:
         raise CommandError(error)
     try:
         value = float.fromhex(low) if "x" in low else float(low)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise CommandError(error) from None
     if value in (float("inf"), float("-inf")) and "inf" not in low:
         raise CommandError(error)

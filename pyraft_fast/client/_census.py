@@ -80,7 +80,7 @@ def take_census(
     def ask(address: Address) -> None:
         try:
             answers.put((address, identify(state, address)))
-        except (OSError, UnicodeError):  # the latter comes from a malformed host name
+        except OSError, UnicodeError:  # the latter comes from a malformed host name
             answers.put((address, None))
 
     asked = [address for address in addresses if address not in census]

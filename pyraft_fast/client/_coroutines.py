@@ -41,7 +41,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
+    from typing import Self
 
 M = TypeVar("M", bound=Machine)
 
@@ -417,6 +417,6 @@ class ClusterSender(Sender):
     async def _check_member(self, group: ClusterState, member: Address) -> bool:
         try:
             (await self._connect((group, False), member, self._client.silence)).close()
-        except (OSError, RaftException):
+        except OSError, RaftException:
             return False
         return True

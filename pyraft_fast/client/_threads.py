@@ -45,7 +45,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
+    from typing import Self
 
 M = TypeVar("M", bound=Machine)
 REFRESH_WAIT_SECONDS: Final = 0.5  # short, because refreshing the members delays an answer

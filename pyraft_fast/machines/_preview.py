@@ -122,7 +122,7 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
 def _read_key(table: Any, text: str) -> Any:
     try:
         return table.key_form.read(text)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         raise CommandError(
             f"the keys of {table.store_name} are {table.key_form.title}; "
             "write one as the table shows it"

@@ -137,7 +137,7 @@ def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[st
     else:
         try:
             key = table.key_form.read(item)
-        except (msgspec.DecodeError, ValueError):
+        except msgspec.DecodeError, ValueError:
             raise CommandError(
                 f"the keys of {table.store_name} are {table.key_form.title}"
             ) from None
@@ -194,7 +194,7 @@ def _encoded(form: ValueType, value: Any) -> bytes:
         return _cut(repr(value[:VALUE_BYTES_MAX]))
     try:
         data = msgspec.json.encode(form.inspected(value))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         data = json.dumps(repr(value)).encode()
     return data if len(data) <= VALUE_BYTES_MAX else _cut(data.decode())
 

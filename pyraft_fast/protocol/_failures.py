@@ -99,7 +99,7 @@ def _without_traceback(line: str) -> str:
     """The node's paths and source lines are not for every user who may call a command."""
     try:
         details = msgspec.json.decode(line[len(CODE) :], type=Details)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):  # a script can return any error
+    except msgspec.DecodeError, UnicodeError, RecursionError:  # a script can return any error
         return line
     details.frames = []
     details.traceback = ""
@@ -230,7 +230,7 @@ def read_details(
         details.attributes = {
             name: _unpack(attribute) for name, attribute in details.attributes.items()
         }
-    except (msgspec.DecodeError, LookupError, TypeError, ValueError, RecursionError):
+    except msgspec.DecodeError, LookupError, TypeError, ValueError, RecursionError:
         return reply, None
     for name, packed in details.objects.items():
         with contextlib.suppress(Exception):  # this program lacks a class, or has another

@@ -120,7 +120,7 @@ class base_io:
                 if not poll.poll(timeout * 1000):
                     return False
             data = sock.recv(RECEIVE_BYTES)
-        except (OSError, ValueError):  # ValueError: closed by another thread meanwhile
+        except OSError, ValueError:  # ValueError: closed by another thread meanwhile
             data = b""
         if data:
             self._feed(data)

@@ -100,7 +100,7 @@ class TwinProcess:
                 self.has_unread_answer = False
                 raise NotRun(reason)
             return block
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise self._ended() from None
 
     def _ended(self) -> NotRun:

@@ -196,7 +196,7 @@ def _warn_of_commands_without_arguments(machine: type[Machine], overrides: Overr
     for name, method in shape_of(machine).methods.items():
         try:
             find(_calls(machine, name, method, overrides), lambda call: True, settings=options)
-        except (NoSuchExample, Unsatisfiable):
+        except NoSuchExample, Unsatisfiable:
             warnings.warn(
                 f"fuzz found no valid arguments for {machine.__name__}.{name}, so it does not try "
                 "that command; give some by the name of a parameter or field, as in "

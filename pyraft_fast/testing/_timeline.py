@@ -15,11 +15,11 @@ import math
 import threading
 from collections import deque
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Final
 
 Function = Callable[..., object]
-BEGINNING: Final = datetime(2026, 1, 1, tzinfo=timezone.utc)
+BEGINNING: Final = datetime(2026, 1, 1, tzinfo=UTC)
 BEGINNING_SECONDS: Final = BEGINNING.timestamp()
 
 

@@ -35,7 +35,7 @@ from pyraft_fast.testing._steps import keywords_of
 
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
 Overrides: TypeAlias = Mapping[Any, Strategy]  # by type, or by a parameter's or field's name
-DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.timezone.utc)
+DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 SIZE_MAX: Final = 3  # elements per container
 
 # Candidates for types that pydantic parses from text. Each type gets those that it accepts.
@@ -187,7 +187,7 @@ def _constrained(plain: Any, metadata: Sequence[Any], overrides: Overrides) -> S
     def fits(value: Any) -> bool:
         try:
             check(value)
-        except (ValueError, msgspec.ValidationError):
+        except ValueError, msgspec.ValidationError:
             return False
         return True
 

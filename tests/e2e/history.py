@@ -127,7 +127,7 @@ class Client(threading.Thread):
             if level != LEVELS[0]:
                 connection.send_command("CLIENT", "CONSISTENCY", level)
                 connection.read_response()
-        except (redis.RedisError, OSError):
+        except redis.RedisError, OSError:
             connection.disconnect()
             return False  # no data command was sent
         self._connection = connection

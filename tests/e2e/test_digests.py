@@ -95,7 +95,7 @@ def press(node: Node, *commands: list[str], most: int = 400) -> int:
     for number in range(most):
         try:
             client.execute_command(*commands[number % len(commands)])
-        except (redis.RedisError, OSError):
+        except redis.RedisError, OSError:
             return number
     return most
 

@@ -78,7 +78,7 @@ class Clients:
                     with pod.client(password="word", socket_timeout=5) as client:
                         client.set(f"n:{number}", number)
                     self.done.append(number)
-                except (redis.RedisError, OSError):
+                except redis.RedisError, OSError:
                     self.over.wait(0.01)
 
     def end(self) -> None:

@@ -65,7 +65,7 @@ class Writer(threading.Thread):
                 self.written += 1000
             except redis.OutOfMemoryError as error:
                 self.refused.append(str(error))
-            except (redis.RedisError, OSError):
+            except redis.RedisError, OSError:
                 continue  # it was killed, or there is no leader
 
 

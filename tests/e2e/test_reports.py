@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections import Counter
 from dataclasses import dataclass, field, make_dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Annotated
 from urllib.request import urlopen
@@ -174,7 +174,7 @@ def test_a_snapshot_needs_the_permission_for_backups(node, client):
 def test_a_snapshot_from_a_file_and_from_the_past(node, client, folder, tmp_path):
     tool("backup", node.addr, tmp_path / "backup")
     (tmp_path / "packed").write_bytes(gzip.compress((tmp_path / "backup").read_bytes()))
-    until = datetime.now(timezone.utc)
+    until = datetime.now(UTC)
     for _ in range(2):  # a node records that an entry is committed with its next write
         client[Desk].tag(4, "new")
     for source, options in (tmp_path / "packed", {}), (folder, {"until": until}):
@@ -256,7 +256,7 @@ def test_all_tools_take_a_bare_port_and_count_no_timers(tmp_path):
 
 
 def test_a_snapshot_warns_if_the_log_ends_before_its_time(node, client, folder, caplog):
-    with open_snapshot(folder, Desk, until=datetime.now(timezone.utc) + timedelta(hours=1)):
+    with open_snapshot(folder, Desk, until=datetime.now(UTC) + timedelta(hours=1)):
         assert "Any writes between these times are missing" in caplog.text
 
 

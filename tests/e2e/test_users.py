@@ -18,7 +18,7 @@ def three(tmp_path):
 def is_shut_out(client: redis.Redis) -> bool:
     try:
         client.ping()
-    except (redis.ConnectionError, redis.AuthenticationError):
+    except redis.ConnectionError, redis.AuthenticationError:
         return True
     return False
 

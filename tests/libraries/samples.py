@@ -4,13 +4,13 @@ import random
 import types
 import typing
 from collections import abc
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from enum import Enum
 from math import inf
-from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel
-from typing_extensions import get_type_hints, is_typeddict
+from typing_extensions import is_typeddict
 
 DEPTH = 5  # below it, containers are empty and optional fields are left out
 DEPTH_MAX = 20
@@ -22,7 +22,7 @@ LEAVES: dict[Any, list[Any]] = {
     bytes: [b"ab", b"\xff"],
     type(None): [None],
     date: [date(2027, 1, 1)],
-    datetime: [datetime(2027, 1, 1), datetime(2027, 1, 1, tzinfo=timezone.utc)],
+    datetime: [datetime(2027, 1, 1), datetime(2027, 1, 1, tzinfo=UTC)],
 }
 LEAVES[Any] = LEAVES[object] = [True, 1, "1", None, inf, [False, 0.5], {"a": {"b": True}}]
 

@@ -1,7 +1,7 @@
 """Freshly generated test certificates: one authority, and the certificates that it signs."""
 
 import ssl
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,7 @@ class Authority:
     def _reissue(self, pem: bytes, days: tuple[int, int], purposes: list[str]) -> bytes:
         """trustme cannot choose the purposes of a certificate."""
         old = x509.load_pem_x509_certificate(pem)
-        begin, end = (datetime.now(timezone.utc) + timedelta(count) for count in days)
+        begin, end = (datetime.now(UTC) + timedelta(count) for count in days)
         kept = [one for one in old.extensions if one.oid != x509.ExtendedKeyUsage.oid]
         usage = [getattr(x509.oid.ExtendedKeyUsageOID, purpose) for purpose in purposes]
         builder = x509.CertificateBuilder(

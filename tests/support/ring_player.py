@@ -217,7 +217,7 @@ def main() -> int:
         answer = PARTS[wish["part"]](ends, wish)
         send(ends.pipe, pipe.RequestResult(0, answer, "", ""))
         receive(ends.pipe)
-    except (Gone, ConnectionError):
+    except Gone, ConnectionError:
         return 3  # tells the test that the parent went first
     return 0
 

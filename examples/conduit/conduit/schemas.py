@@ -1,6 +1,6 @@
 """The API's requests and answers. Commands use the same classes, so routes only pass them on."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer
@@ -9,7 +9,7 @@ from pydantic.alias_generators import to_camel
 
 def format_time(time: datetime) -> str:
     """RealWorld's clients expect a fraction, which pydantic leaves out on a whole second."""
-    return time.astimezone(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    return time.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 Timestamp = Annotated[datetime, PlainSerializer(format_time, when_used="json")]

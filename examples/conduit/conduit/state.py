@@ -38,7 +38,7 @@ def newest_first(articles: list[Article]) -> list[Article]:
 
 class Conduit(Machine):
     last_ids: Counter[str]
-    timers: "Timers[Conduit]"
+    timers: Timers[Conduit]
 
     users: dict[int, User]
     user_by_name: Index[User] = Index("users", "username", unique=True)

@@ -102,7 +102,7 @@ def _entries(words: Words, depth: int) -> TreeNode:
         return TreeNode(zip(rest[::2], rest[1::2], strict=True))
     try:
         value = json.loads(rest[0], parse_constant=_refuse_constant)
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         raise CommandError("invalid JSON") from None
     if not isinstance(value, dict):
         raise CommandError("JSON must be an object")

@@ -77,7 +77,7 @@ def arguments_of(words: Words) -> slice:
     """The words that become ARGV, or none if the command is malformed."""
     try:
         return slice(3 + positive(words[2]), None)
-    except (CommandError, IndexError):
+    except CommandError, IndexError:
         return slice(0)
 
 

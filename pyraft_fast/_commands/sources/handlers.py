@@ -87,7 +87,7 @@ def _count(
         for module, kind in owners:
             dependencies.add_owner(module, kind)
         checksum = dependencies.checksum()
-    except (TooMuchSource, RecursionError):
+    except TooMuchSource, RecursionError:
         dependencies = Dependencies(names)
         for module, node in functions:
             dependencies.add_words([declarations, *spell(node)])

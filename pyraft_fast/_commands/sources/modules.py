@@ -66,7 +66,7 @@ class SourceModule:
         """The syntax tree, which is empty if the text cannot be parsed."""
         try:
             return parse_source(self.text)
-        except (SyntaxError, ValueError, RecursionError):
+        except SyntaxError, ValueError, RecursionError:
             return ast.Module([], [])
 
     @cached_property
@@ -204,7 +204,7 @@ def _find_spec(name: str) -> ModuleSpec | None:
     if not parent:
         try:
             return find_spec(name)
-        except (ImportError, ValueError):
+        except ImportError, ValueError:
             return None
     finders = map(get_importer, folders_of(parent))  # `find_spec` would import the parent
     specs = [spec for finder in finders if finder and (spec := finder.find_spec(name))]
@@ -237,6 +237,6 @@ def _load(name: str, path: str, imported: object) -> SourceModule:
             text = decode_source(Path(path).read_bytes())
         else:
             text = read_source(sys.modules[name])  # in a zip file
-    except (OSError, KeyError, TypeError, SyntaxError, ValueError):
+    except OSError, KeyError, TypeError, SyntaxError, ValueError:
         text = ""
     return SourceModule(name, path, getattr(imported, "__package__", None) or package, text)

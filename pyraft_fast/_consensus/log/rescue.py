@@ -281,7 +281,7 @@ def rescue(
         try:
             _write_snapshot(survivor, cluster, stage, disk)
             _write_log(survivor, cluster, addr, stage, disk, segment_bytes)
-        except (OSError, RaftException):  # a full disk, most likely: leave it as it was
+        except OSError, RaftException:  # a full disk, most likely: leave it as it was
             with contextlib.suppress(OSError):
                 _empty(disk, stage)
             raise

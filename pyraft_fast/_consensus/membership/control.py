@@ -232,7 +232,7 @@ class Control:
         self._driver.wake()
         try:
             await asyncio.wait_for(moved(), seconds)
-        except asyncio.TimeoutError as error:
+        except TimeoutError as error:
             raise TryAgain("no node took over leadership in time") from error
 
     async def hand_over(self, seconds: float) -> None:
@@ -265,5 +265,5 @@ class Control:
 
         try:
             await asyncio.wait_for(settled(), COMMIT_SECONDS_MAX)
-        except asyncio.TimeoutError as error:
+        except TimeoutError as error:
             raise Uncertain("no majority answered; the change may still take effect") from error

@@ -31,5 +31,5 @@ def _names_member(folder: str, owner: str, nid: str, disk: Disk) -> bool:
     """Whether the files of node `owner` list `nid` as a member of their cluster."""
     try:
         return any(member.nid == nid for member in examine(folder, owner, disk).others)
-    except (StartError, StorageError):
+    except StartError, StorageError:
         return False

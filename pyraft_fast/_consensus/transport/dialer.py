@@ -61,7 +61,7 @@ async def look_up(text: str) -> list[Address]:
             loop.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM),
             LOOKUP_SECONDS_MAX,
         )
-    except (OSError, UnicodeError, asyncio.TimeoutError) as error:
+    except (TimeoutError, OSError, UnicodeError) as error:
         raise Unreachable(f"{address.host} cannot be looked up: {error}") from error
     hosts = dict.fromkeys(str(info[4][0]) for info in found)
     return [Address(host, address.port) for host in hosts]
@@ -96,7 +96,7 @@ async def _prove(opening: ClientHandshake, client_address: Address) -> asyncio.T
         proven = await asyncio.wait_for(opening.done, PROOF_SECONDS_MAX)
         is_through = not isinstance(proven, Unproven)
         return proven
-    except asyncio.TimeoutError as error:
+    except TimeoutError as error:
         raise Unreachable(f"{client_address.peer} does not answer") from error
     finally:
         if not is_through:
@@ -110,7 +110,7 @@ async def _connect(protocol: Any, client_address: Address) -> asyncio.Transport:
         transport, _ = await asyncio.wait_for(
             loop.create_connection(lambda: protocol, host, port), CONNECT_SECONDS_MAX
         )
-    except (OSError, asyncio.TimeoutError) as error:
+    except (TimeoutError, OSError) as error:
         reason = str(error) or "no answer"
         raise Unreachable(f"{client_address.peer} cannot be reached: {reason}") from error
     sock = transport.get_extra_info("socket")
@@ -165,7 +165,7 @@ async def ask(
         header = await asyncio.wait_for(question.response, seconds)
     except RuntimeError as error:  # the transport noticed the end before its protocol did
         raise Unreachable(f"{address.peer} closed the connection") from error
-    except asyncio.TimeoutError as error:
+    except TimeoutError as error:
         raise Unanswered(f"{address.peer} did not answer within {seconds} s") from error
     finally:
         transport.abort()

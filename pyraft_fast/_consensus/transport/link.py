@@ -141,7 +141,7 @@ class PeerLink:
             try:
                 await asyncio.wait_for(self._kick.wait(), pause)
                 backoff = BACKOFF_SECONDS_MIN
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 continue
 
     async def _dial(self, address: str) -> bool:
@@ -190,7 +190,7 @@ class PeerLink:
         transport.write(encode_frame(FrameType.HELLO, hello.header()))
         try:
             refusal = await asyncio.wait_for(channel.welcome, WELCOME_SECONDS_MAX)
-        except asyncio.TimeoutError as error:
+        except TimeoutError as error:
             raise Unreachable("it does not answer the greeting") from error
         if isinstance(refusal, Exception):
             raise refusal

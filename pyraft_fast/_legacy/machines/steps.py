@@ -74,7 +74,7 @@ class EarlierSteps(MigrationSteps):
             return self._entry
         try:
             replay_switch(transition, items_max)
-        except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
+        except CommandError, TooManyItems:  # the data changed; the next rehearsal will say how
             return self._entry
         for store_name in transition.dropped_stores:
             swap(self._databases, store_name, store_name + SPARE)

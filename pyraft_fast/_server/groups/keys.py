@@ -36,7 +36,7 @@ def make_handler_route(keys: Keys, table: bytearray) -> Route:
 def _counted_keys(keys: Keys, words: Words) -> list[object]:
     try:
         return keys.of(words)
-    except (CommandError, IndexError):
+    except CommandError, IndexError:
         return []
 
 
@@ -59,7 +59,7 @@ def keys_of(name: str, words: Words) -> list[object]:
         if spec.find_keys is not None:
             return [key for key, _ in spec.find_keys(words)]
         return (spec.chosen_by(words) if spec.keys == NO_KEYS else spec).keys.of(words)
-    except (CommandError, IndexError):
+    except CommandError, IndexError:
         return []
 
 

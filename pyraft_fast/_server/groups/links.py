@@ -100,7 +100,7 @@ class Links:
             try:
                 limit = LONG_CALL_SECONDS if len(payload) > MIB else seconds
                 return decode(await self._exchange(address, limit, words, watched), kind)
-            except (CommandError, OutOfMemory):
+            except CommandError, OutOfMemory:
                 raise
             except RaftException as error:
                 self._failed.setdefault(group, {})[address] = self._local_node.loop.time()

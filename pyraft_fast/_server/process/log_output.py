@@ -109,7 +109,7 @@ class NonBlockingHandler(logging.Handler):
                 del backlog[: _write_now(self._stream.fileno(), bytes(backlog[:size]))]
             except BlockingIOError:
                 return False
-            except (OSError, ValueError):  # the reader has gone for good
+            except OSError, ValueError:  # the reader has gone for good
                 backlog.clear()
 
             if self._dropped and not backlog:
@@ -154,7 +154,7 @@ def _write_now(fd: int, data: bytes) -> int:
             return os.pwritev(fd, [data], -1, os.RWF_NOWAIT)  # -1: at the current position
         except BlockingIOError:
             raise
-        except (AttributeError, NotImplementedError, OSError):  # a terminal, or an older kernel
+        except AttributeError, NotImplementedError, OSError:  # a terminal, or an older kernel
             pass
     # A pipe that polls as writable has room for PIPE_BUF bytes, and `data` is no longer. The write
     # can still block if another process takes that room first.

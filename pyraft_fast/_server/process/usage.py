@@ -42,7 +42,7 @@ def usage_of(pid: int) -> Usage:
             fields = file.read().rpartition(")")[2].split()
         spent = int(fields[CPU_AT]) + int(fields[CPU_AT + 1])  # user and system time
         return Usage(spent / TICKS, int(fields[RSS_AT]) * PAGE_BYTES)
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return Usage(0.0, 0)
 
 

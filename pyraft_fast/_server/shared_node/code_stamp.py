@@ -76,7 +76,7 @@ def _version_of(path: str) -> str:
     """A text that changes with the file. It is empty unless there is a regular file."""
     try:
         status = os.stat(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     if not stat.S_ISREG(status.st_mode):
         return ""
@@ -100,7 +100,7 @@ def _watchable_path(file: object) -> str:
 def _names_in(folder: str) -> set[str]:
     try:
         return set(os.listdir(folder)) - {"__pycache__"}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return set()
 
 

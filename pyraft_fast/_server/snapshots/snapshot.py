@@ -347,7 +347,7 @@ def write_in_oldest_format(path: str, meta: Meta, items: Iterable[Any]) -> None:
 
     try:
         write_at(meta.level)
-    except (CommandError, SnapshotError):
+    except CommandError, SnapshotError:
         # Level 10 relies on failing here for half an emoji; see `is_faulty` in the keyspace.
         if meta.level >= TAGGED_SCALARS:
             raise

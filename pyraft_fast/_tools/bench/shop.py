@@ -2,7 +2,7 @@
 
 import random
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Literal
 from uuid import UUID
@@ -37,7 +37,7 @@ class Shop(Machine):
 
     @write
     def fill(self, first: int, count: int) -> None:
-        rng, start = random.Random(first), datetime(2026, 1, 1, tzinfo=timezone.utc)
+        rng, start = random.Random(first), datetime(2026, 1, 1, tzinfo=UTC)
         for number in range(first, first + count):
             self.orders[number] = Order(
                 number=number,

@@ -46,7 +46,7 @@ def free_port(port: int) -> int:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             listener.bind((HOST, port))
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             return 0
         return int(listener.getsockname()[1])
 
@@ -225,7 +225,7 @@ class DevMember:
             connection.request("GET", path)
             response = connection.getresponse()
             return response.read() if response.status == http.HTTPStatus.OK else None
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return None
         finally:
             connection.close()

@@ -31,7 +31,7 @@ class FileVersion(NamedTuple):
 def _version_of(path: Path) -> FileVersion:
     try:
         status = path.stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return FileVersion()
     return FileVersion(status.st_ino, status.st_size, status.st_ctime_ns)
 

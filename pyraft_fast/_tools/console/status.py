@@ -393,7 +393,7 @@ def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
     """Describe the groups, or none while this one has not joined the cluster."""
     try:
         groups, nodes = ask(named, member, "RAFT.GROUPS"), ask(named, member, "CLUSTER", "NODES")
-    except (ClusterDown, Loading):
+    except ClusterDown, Loading:
         return []
     rows = map(str.split, nodes.splitlines())
     failed = {row[1].partition("@")[0] for row in rows if "fail" in row[2].split(",")}

@@ -85,7 +85,7 @@ def _read_manifest(manifest: Path) -> list[Path]:
             words = shlex.split(line)
             fields = dict(zip(words[::2], words[1::2], strict=True))
             listed[fields["type"]].append(_plain_or_gzipped(manifest.with_name(fields["file"])))
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise DamagedFile(f"{manifest}, line {number}: not an AOF manifest entry") from None
 
     paths = listed["b"] + listed["i"]
@@ -148,7 +148,7 @@ def read_commands(file: BinaryIO, name: str) -> Iterator[list[str]]:
             f"{name} ends with an incomplete command or transaction "
             f"({file.tell() - complete:,} bytes at offset {complete})"
         ) from None
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise DamagedFile(
             f"{name} is damaged after offset {complete}; check it with redis-check-aof"
         ) from None

@@ -18,7 +18,7 @@ import contextlib
 import os
 import re
 from collections.abc import Callable, Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import header, records
@@ -97,7 +97,7 @@ class Archive:
                 self.entries.append(EntriesFile(int(match[2]), int(match[3]), path))
                 continue
             with contextlib.suppress(ValueError):  # no date, so not one of our files
-                taken = datetime.strptime(match[4], STAMP).replace(tzinfo=timezone.utc)
+                taken = datetime.strptime(match[4], STAMP).replace(tzinfo=UTC)
                 self.backups.append(BackupFile(int(match[2]), taken.timestamp(), path))
         self.entries.sort(key=lambda file: (file.first, -file.last))  # merged files come first
         self.backups.sort()
@@ -135,7 +135,7 @@ def entries_name(cluster: str, first: int, last: int) -> str:
 
 def backup_name(cluster: str, index: int, seconds: float) -> str:
     """The name of a snapshot."""
-    return f"{cluster}-{index:012d}-{datetime.fromtimestamp(seconds, timezone.utc):{STAMP}}.backup"
+    return f"{cluster}-{index:012d}-{datetime.fromtimestamp(seconds, UTC):{STAMP}}.backup"
 
 
 class ArchiveHistory(History):

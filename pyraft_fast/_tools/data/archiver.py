@@ -412,7 +412,7 @@ class Archiver:
             count = min(EXPORTED_OUTCOMES_MAX, last + 1 - start)
             try:
                 pieces.append(raw(self._client.command("RAFT.ENTRIES", start, "OUTCOMES", count)))
-            except (CommandError, ReplyError):
+            except CommandError, ReplyError:
                 # Release 0.9 lacks OUTCOMES. A restore then warns that it cannot check the entries.
                 break
         return b"".join(pieces)

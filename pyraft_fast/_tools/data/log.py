@@ -136,7 +136,7 @@ def _with_type(word: Any, text: str) -> Any:
     try:
         data = word.data if isinstance(word, Json) else word
         return json.loads(json.dumps(data, allow_nan=False, default=_as_builtin))
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return text
 
 

@@ -39,7 +39,7 @@ class Survey:
         """Return a node's cluster id, "" if it cannot tell, or None if it refuses the login."""
         try:
             cluster: str = ask(self._named, node, "RAFT.ENTRIES", FUTURE_INDEX, needs_login=True)[0]
-        except (NoAuth, WrongPass):
+        except NoAuth, WrongPass:
             return None
         except RaftException:
             return ""

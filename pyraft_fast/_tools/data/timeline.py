@@ -10,7 +10,7 @@ import argparse
 import os
 import re
 from collections.abc import Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, header
@@ -167,7 +167,7 @@ def describe_reach(history: History) -> str:
 def shown_time(wall_ms: int) -> str:
     """Format a time so that `read_time` accepts it."""
     seconds, ms = divmod(wall_ms, 1000)
-    return f"{datetime.fromtimestamp(seconds, timezone.utc):%Y-%m-%dT%H:%M:%S}.{ms:03d}Z"
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{ms:03d}Z"
 
 
 def read_time(text: str) -> int:
@@ -175,5 +175,5 @@ def read_time(text: str) -> int:
     try:
         time = datetime.fromisoformat(UTC_SUFFIX.sub("+00:00", text.strip()))
         return round(time.timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise argparse.ArgumentTypeError(f"give a date and a time, {TIME_HELP}") from None

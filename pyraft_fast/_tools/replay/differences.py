@@ -11,7 +11,7 @@ Control characters in user data are escaped, so they cannot affect the terminal.
 
 import contextlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -159,8 +159,8 @@ def _time(deadline_ms: int | None) -> str:
         return "none"
     try:
         # The sign only says which clock a deadline is on: it is negative for the wall clock.
-        moment = datetime.fromtimestamp(abs(deadline_ms) / 1000, timezone.utc)
-    except (OverflowError, ValueError, OSError):
+        moment = datetime.fromtimestamp(abs(deadline_ms) / 1000, UTC)
+    except OverflowError, ValueError, OSError:
         return f"{deadline_ms} ms"
     return moment.isoformat(" ", "milliseconds").removesuffix("+00:00") + " UTC"
 

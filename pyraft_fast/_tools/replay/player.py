@@ -174,7 +174,7 @@ class Player(Engine):
             while True:
                 name, *fields = unpackb(self.pipe.recv_bytes())
                 getattr(self, f"answer_{name}")(*fields)
-        except (EOFError, ConnectionError):  # the parent is gone
+        except EOFError, ConnectionError:  # the parent is gone
             os._exit(0)
         except BaseException:  # the program must not catch this and continue
             traceback.print_exc()

@@ -112,7 +112,7 @@ class ReplayProgram:
     def receive(self) -> bytes:
         try:
             return self._pipe.recv_bytes()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise self._exit_error() from None
 
     def value(self) -> Any:

@@ -22,7 +22,7 @@ import inspect
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from copy import deepcopy
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import cached_property, lru_cache, partial, wraps
 from random import Random
 from typing import (
@@ -55,7 +55,7 @@ M = TypeVar("M", bound="Machine")
 P = ParamSpec("P")
 R = TypeVar("R")
 
-EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 MICROSECOND: Final = timedelta(microseconds=1)
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]*")
 

@@ -19,7 +19,7 @@ an hour, `due_time` adds an hour to the stored time.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
@@ -97,7 +97,7 @@ class TimerTable(StoredDict):
             raise CommandError(
                 f"{self.store_name}.at needs a datetime with a time zone, not {time!r}"
             )
-        return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), "", key))
+        return LaterCalls(partial(self._setter, time.astimezone(UTC), "", key))
 
     def _usage(self, method: str, when: str, given: list[Any]) -> str:
         """Show how to call `after` or `at`, with the write that is among the `given` arguments."""
@@ -256,7 +256,7 @@ class TimerTable(StoredDict):
         This must never raise, since every node calls it for stored timers, outside any write.
         """
         # `encode_item` does not check a write that every node runs, so `due` may lack a time zone.
-        due = timer.due if timer.due.tzinfo else timer.due.replace(tzinfo=timezone.utc)
+        due = timer.due if timer.due.tzinfo else timer.due.replace(tzinfo=UTC)
         try:
             return due + self._correction(timer.clock)
         except OverflowError:

@@ -49,7 +49,7 @@ def read_position(position: Position | str) -> Position:
             cluster, entry, place = position.split("-")
             return Position(int(cluster, 16), int(entry), int(place))
         return Position(*map(int, position))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise InvalidPosition(
             f"{position!r:.100} is not a position: pass the `position` of a change, or its text"
         ) from None

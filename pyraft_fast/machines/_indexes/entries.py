@@ -232,7 +232,7 @@ def read_cursor(cursor: str) -> list[Any]:
         # Restore the padding that `write_cursor` has stripped. Too much of it does no harm.
         parts = json.loads(base64.urlsafe_b64decode(cursor + "=="))
         values: list[Any] = [msgspec.convert(data, CURSOR_TYPES[name]) for name, data in parts]
-    except (KeyError, RecursionError, msgspec.ValidationError):
+    except KeyError, RecursionError, msgspec.ValidationError:
         raise ValueError(cursor) from None
     if not values or type(values[-1]) is not str:  # the item's name
         raise ValueError(cursor)

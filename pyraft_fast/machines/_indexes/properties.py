@@ -29,7 +29,7 @@ def property_type(cls: Any, name: str) -> ValueType | None:
     where = f"the property {cls.__name__}.{name}"
     try:
         return ValueType(get_type_hints(found.fget)["return"], where, scope=(found.fget,))
-    except (KeyError, NameError):
+    except KeyError, NameError:
         raise TypeError(f"{where} needs a return type that is available at run time") from None
     except ConfigError as error:
         raise TypeError(str(error)) from None

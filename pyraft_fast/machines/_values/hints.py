@@ -132,7 +132,7 @@ def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
     holder: Any = types.SimpleNamespace(__annotations__={"it": text})
     try:
         return get_type_hints(holder, {}, dict(names), include_extras=True)["it"]
-    except (NameError, AttributeError, SyntaxError, TypeError):
+    except NameError, AttributeError, SyntaxError, TypeError:
         return text
 
 

@@ -61,7 +61,7 @@ class Members(PseudoScalar):
             return None
         try:
             data = self._data[type(value), value]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             return self._lower_other(value, purpose)
         return plain(data)  # a copy, since the caller may change it
 

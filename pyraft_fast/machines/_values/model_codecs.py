@@ -163,13 +163,13 @@ class Model(PydanticCodec):
     def _lower_extra(self, item: Any, purpose: Purpose) -> Any:
         try:
             return self._extras.lower(item, purpose)
-        except (msgspec.ValidationError, TypeError):
+        except msgspec.ValidationError, TypeError:
             return self._untyped.lower(item, purpose)
 
     def _lift_extra(self, data: Any) -> Any:
         try:
             return self._extras.lift(plain(data), ENCODE)  # the copy keeps `data` intact
-        except (msgspec.ValidationError, TypeError):
+        except msgspec.ValidationError, TypeError:
             return data
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:

@@ -144,7 +144,7 @@ class Opaque(PseudoScalar):
         """Whether pydantic makes the value `expected` of these data."""
         try:
             return is_same(expected, self._value_of(plain(data), purpose))
-        except (ValidationError, KeyError):  # a validator may expect two old fields together
+        except ValidationError, KeyError:  # a validator may expect two old fields together
             return False
 
     def records_in(self, data: Any, value: Any) -> Iterator[tuple[OpaqueRecord, Any, Any]]:
@@ -157,7 +157,7 @@ class Opaque(PseudoScalar):
             # Writing would use up the iterators in `value`, which the program still needs. So we
             # read a second value from the data, and write that.
             return self.written(self._validated(plain(data)) if self._has_iterators else value)
-        except (TypeError, ValidationError):
+        except TypeError, ValidationError:
             return None
 
     def _data_of(self, value: Any, purpose: Purpose) -> Any:

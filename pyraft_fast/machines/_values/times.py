@@ -8,7 +8,7 @@ Users' tests may run under freezegun, which replaces `datetime` and `date` in ev
 including this one. `Real` holds the true classes.
 """
 
-from datetime import date, datetime, time, timezone
+from datetime import UTC, date, datetime, time
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -34,7 +34,7 @@ def lower_datetime(value: datetime, purpose: Purpose) -> Any:
     # An offset survives only in RFC 3339 text. Zero needs no text, and one with seconds does not
     # fit that format, so those times are left to msgpack, as instants in UTC.
     if purpose.is_key or not offset or offset.total_seconds() % 60:
-        return value.astimezone(timezone.utc)
+        return value.astimezone(UTC)
     return msgspec.to_builtins(value)
 
 
@@ -43,7 +43,7 @@ def lift_zoned(text: str, purpose: Purpose) -> datetime:
     try:
         # A Redis client must name a zone that we know. Other data must load even if we lack it.
         return read_zoned(text, needs_zone=purpose.is_text)
-    except (ValueError, LookupError, OSError, OverflowError):
+    except ValueError, LookupError, OSError, OverflowError:
         raise msgspec.ValidationError(
             f"{text!r:.100} is not a time in a known time zone; the package tzdata has all names"
         ) from None

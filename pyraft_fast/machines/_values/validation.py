@@ -50,7 +50,7 @@ def parsed(adapter: Any, value: Any) -> Any:
     """
     try:
         return run_validator(adapter.validate_python, value)
-    except (TypeError, AttributeError):  # as from `BeforeValidator(datetime.fromisoformat)`
+    except TypeError, AttributeError:  # as from `BeforeValidator(datetime.fromisoformat)`
         data = adapter.dump_python(value, mode="json", round_trip=True, warnings=False)
     result = run_validator(adapter.validate_python, _with_secrets(data, value))
     # Prefer the original to an equal result, which has lost the name of its time zone in JSON.

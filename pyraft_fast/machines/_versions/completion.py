@@ -82,7 +82,7 @@ def completed_item(view: StoreView, name: str, stored: Any, only_generated: bool
     try:
         # `stored` is None if the item is absent, as when a command has deleted it between pages.
         return _complete(view, name, stored, only_generated) if stored else stored
-    except (MemoryError, Interrupted):
+    except MemoryError, Interrupted:
         raise
     except BaseException:  # SystemExit too; commands that fetch this item report the error
         return stored

@@ -107,7 +107,7 @@ class CompletionJobs:
         try:
             pages = fills(release, field, only_generated=True)
             yield from self._send_supervised(release, field, pages)
-        except (TryAgain, GeneratorExit):
+        except TryAgain, GeneratorExit:
             self._unblocked.discard(field)
             raise
 

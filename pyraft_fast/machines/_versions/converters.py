@@ -48,7 +48,7 @@ def converted(
         if notes.has_unknown and converter.checked_path:
             _check_kept(converter, form.traits.dropped, stored, new)
         return new
-    except (MemoryError, Interrupted):
+    except MemoryError, Interrupted:
         raise
     except BaseException as error:  # SystemExit too
         raise CommandError(

@@ -29,7 +29,7 @@ from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Schema
 from pyraft_fast.machines._versions.view_setup import block_retyped_fields, set_up_views
 
-Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait
+Job: TypeAlias = Generator[float]  # yields the seconds that it wants to wait
 
 
 class PreparedSwitch(Protocol):

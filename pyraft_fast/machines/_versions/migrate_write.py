@@ -211,7 +211,7 @@ def reporting_errors() -> Iterator[None]:
     """
     try:
         yield
-    except (MemoryError, Interrupted, TooManyItems, Misread, MetUnknownFields):
+    except MemoryError, Interrupted, TooManyItems, Misread, MetUnknownFields:
         raise
     except NothingYet:
         raise CommandError("`migrate` cannot wait: take out its `self.wait`") from None

@@ -1,7 +1,7 @@
 """The rows at the start and the transactions, from a seed."""
 
 import random
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import NamedTuple
 
@@ -22,7 +22,7 @@ from tests.bench.orders.records import (
 
 MIX_PERCENT = {"new_order": 45, "payment": 43, "order_status": 4, "delivery": 4, "stock_level": 4}
 SYLLABLES = ("BAR", "OUGHT", "ABLE", "PRI", "PRES", "ESE", "ANTI", "CALLY", "ATION", "EING")
-EPOCH = datetime(2026, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 FIRST_PAYMENT = Decimal("10.00")  # of each customer
 SCALE_MIN = 0.001  # leaves one surname
 

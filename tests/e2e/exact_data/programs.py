@@ -1,7 +1,7 @@
 """Generated handlers on nested records, and a node of plain Python that runs them too."""
 
 import runpy
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from types import SimpleNamespace
 from uuid import UUID
@@ -13,7 +13,7 @@ FIELD_COUNTS = (1, 2, 8, 9, 16, 17, 64, 65, 128, 129, 1000)
 # Too many to be checked at once, or imported in one piece. The quick run lowers the second size.
 LARGE_FIELD_COUNT = 12_000 if IS_LONG else 1100
 SCALARS = (None, True, False, 0, -7, 2**63, 1.5, 2.0, "", "7", "é🙂", b"7", b"\xff\0")
-SCALARS += (Decimal("1.50"), datetime(2027, 1, 2, tzinfo=timezone.utc), UUID(int=7), -(10**30))
+SCALARS += (Decimal("1.50"), datetime(2027, 1, 2, tzinfo=UTC), UUID(int=7), -(10**30))
 HEAD = '''
 import datetime
 from decimal import Decimal

@@ -129,7 +129,7 @@ class Client:
         try:
             self.socket.sendall(blob(struct.pack("!iqiq", 0, 0, 4000, session) + blob(password)))
             reply = self._frame()
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.close()
             raise
         _, self.timeout_ms, self.session = struct.unpack_from("!iiq", reply)

@@ -4,7 +4,7 @@ import collections
 import dataclasses
 import enum
 from collections.abc import Callable, Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
 
@@ -32,7 +32,7 @@ def nested(depth: int) -> list[Any]:
 VALUES = [
     True, False, None, float("nan"), -(2**70), b"\xff", "\udcff", "\ud800", (1, (2,)), {1},
     frozenset([1]), {(1, 2): 3, None: 1.5}, {"bypass": b"x"}, Decimal("1.50"), nested(40),
-    datetime(2020, 1, 2, tzinfo=timezone.utc), Point(1, b"a"), Colour.RED, Parcel([Parcel(1)]),
+    datetime(2020, 1, 2, tzinfo=UTC), Point(1, b"a"), Colour.RED, Parcel([Parcel(1)]),
     Status("OK"), Map(a=1), NIL_ARRAY, collections.OrderedDict(b=1, a=2),
 ]  # fmt: skip
 

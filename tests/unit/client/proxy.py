@@ -4,9 +4,7 @@ import contextlib
 import socket
 import threading
 from collections.abc import Callable
-from typing import Final
-
-from typing_extensions import Self
+from typing import Final, Self
 
 READ_BYTES: Final = 65536
 

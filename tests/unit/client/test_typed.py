@@ -3,7 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -83,7 +83,7 @@ def files(tmp_path: Any) -> Iterator[Any]:
 
 
 def test_values_come_back_as_they_were(files: Any) -> None:
-    now = datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc)
+    now = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
     odd = bytes(range(256))
     inner = File("in", b"", now)
     file = File("a", odd, now, Decimal("2.5"), [Part("p", odd)], {"x": odd, "y": None}, inner)

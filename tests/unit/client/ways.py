@@ -5,10 +5,8 @@ import contextlib
 import os
 import threading
 from collections.abc import Coroutine, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Self, TypeVar
 from unittest import mock
-
-from typing_extensions import Self
 
 from pyraft_fast import Node
 from pyraft_fast._server.shared_node import rendezvous

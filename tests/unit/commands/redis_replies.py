@@ -69,5 +69,5 @@ def numeric(part: Any) -> Any:
         return part + 0.0
     try:
         return float(part) + 0.0
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return part

@@ -104,7 +104,7 @@ class FakeServing:
                 sent = self.child.pipe.send(self._unsent)
             except BlockingIOError:
                 return
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 self.is_gone = True
                 return
             del self._unsent[:sent]

@@ -1,7 +1,7 @@
 """Commands of typed machines at level 2, where every node runs a write from the log."""
 
 from collections.abc import Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -99,7 +99,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
 def test_words_become_values_and_answers_become_words(run: LogRunner) -> None:
     assert run("orders.add", "a", "pen", "3", "red", "blue") == 1
     assert run("orders.add", "a", "pen", "3") == 0
-    at = datetime.fromtimestamp((NOW_MS + 1) / 1000, timezone.utc).isoformat()
+    at = datetime.fromtimestamp((NOW_MS + 1) / 1000, UTC).isoformat()
     assert run("orders.get", "a") == {
         "item": "pen", "amount": 3, "at": at.replace("+00:00", "Z"), "state": "new",
         "tags": ["blue", "red"],

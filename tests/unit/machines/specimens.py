@@ -11,11 +11,11 @@ from datetime import timedelta
 from decimal import Decimal
 from enum import Enum
 from ipaddress import IPv6Address
-from typing import Annotated, Any, Literal, NamedTuple, TypeVar, Union
+from typing import Annotated, Any, Literal, NamedTuple, Self, TypeAliasType, TypeVar, Union
 from uuid import UUID
 
 from pydantic import BaseModel, Field
-from typing_extensions import Self, TypeAliasType, TypedDict
+from typing_extensions import TypedDict
 
 from pyraft_fast import Index, Machine, Timers, raft, read, write
 from pyraft_fast.client import Client
@@ -51,7 +51,7 @@ class Drive(BaseModel):
 
 
 class Comment(BaseModel):
-    replies: list["Comment"] = []
+    replies: list[Comment] = []
 
 
 class Message(TypedDict):

@@ -7,7 +7,7 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from itertools import islice
 from typing import Any
@@ -20,7 +20,7 @@ from tests.unit.machines.bench import Bench, Flight
 
 SMALL = 30
 GROWTH_MAX = 14  # for ten times the steps; a loop whose steps grow too shows 30 to 100
-NOON = datetime(2100, 1, 1, 12, tzinfo=timezone.utc)
+NOON = datetime(2100, 1, 1, 12, tzinfo=UTC)
 
 
 @dataclass

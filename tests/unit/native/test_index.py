@@ -3,7 +3,7 @@
 import bisect
 import math
 import random
-from datetime import date, time, timedelta, timezone
+from datetime import UTC, date, time, timedelta, timezone
 from decimal import Decimal
 from itertools import product
 from typing import Any
@@ -23,7 +23,7 @@ ORDERS = [
     [b"", b"\0", b"\0\xff", b"\0\1", b"\xff", b"\xff\0"],
     [date.min, date(1970, 1, 1), date.max],
     [timedelta.min, -timedelta.resolution, timedelta(), timedelta.max],
-    [time(1, tzinfo=EAST), time(0, tzinfo=timezone.utc), time(2, tzinfo=EAST)],
+    [time(1, tzinfo=EAST), time(0, tzinfo=UTC), time(2, tzinfo=EAST)],
     [("a", 2), ("a", 10), ("a\0", 1), ("b", -1)],
 ]
 

@@ -2,7 +2,7 @@
 
 import random
 import re
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import pytest
@@ -13,7 +13,7 @@ from pyraft_fast._native._index import integers_order, sort_key, stored_fields_k
 from pyraft_fast._native._msgpack import is_decimal, new_reader, new_writer, pick, shared_length
 from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_plain, unpack_words
 
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 EDGES = [2**bits + step for bits in (0, 4, 5, 7, 8, 15, 16, 31, 32, 34, 62) for step in (-1, 0, 1)]
 SIZES = [size for size in EDGES if size < 2**17]
 VALUES = {
@@ -89,7 +89,7 @@ def test_no_bytes_of_a_caller_make_a_log_entry_unreadable():
         damaged[at : at + rng.randrange(3)] = rng.randbytes(rng.randrange(3))
         try:
             words = unpack_words(bytes(damaged), 1)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             continue
         if type(words[0]) is PackedArgument:
             kept += 1

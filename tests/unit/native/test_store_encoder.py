@@ -6,7 +6,7 @@ import re
 import sys
 from collections.abc import Callable
 from contextlib import closing
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 from random import Random
@@ -185,7 +185,7 @@ def groups_of(words: list[str], make: Callable[[list[str]], Any]) -> dict[str, A
 
 
 def scalars_of(number: int) -> list[Any]:
-    moment = datetime.fromtimestamp(number, timezone.utc)
+    moment = datetime.fromtimestamp(number, UTC)
     return [Decimal(number), moment, moment.date(), UUID(int=number << 64), (number + 1) << 900]
 
 

@@ -103,7 +103,7 @@ class LeaseChaos(Chaos):
     def _send(self, leader: Node, successor: Node) -> None:
         try:
             leader.raft.transfer(successor.nid)
-        except (TryAgain, LookupError):
+        except TryAgain, LookupError:
             return
         leader.turn()
 

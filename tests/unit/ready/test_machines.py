@@ -1,7 +1,7 @@
 """Queue, schedule, limits and configuration, as a Redis client uses them."""
 
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -121,7 +121,7 @@ def test_a_job_keeps_its_period_or_time_of_day_when_summer_time_changes(
         jobs = cluster[Schedule]
         jobs.every("sync", seconds, first=first)
         for number in range(3 if is_daily else 8):
-            start = first if is_daily else first.astimezone(timezone.utc)
+            start = first if is_daily else first.astimezone(UTC)
             wanted = (start + timedelta(seconds=seconds * number)).timestamp()
             (run,) = jobs.all()
             assert run.due.timestamp() == wanted
@@ -139,7 +139,7 @@ def test_a_stored_run_in_the_repeated_hour_can_be_completed(every: float | None)
     write, due = Writer(Schedule), datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))
     write(lambda jobs: (jobs.runs.update(a=Run("a", due, every)), jobs.awake.update(a=True)))
     assert write(lambda jobs: jobs.claim().due.timestamp()) == due.timestamp()
-    assert write(lambda jobs: jobs.done("a", due.astimezone(timezone.utc)))
+    assert write(lambda jobs: jobs.done("a", due.astimezone(UTC)))
 
 
 RELEASED_CODES = {  # as 0.5.0 computes them
@@ -255,7 +255,7 @@ class Letters(TypedQueue[Letter]): ...
 
 
 def test_a_typed_queue_delivers_values_of_its_type() -> None:
-    letter = Letter("ann", datetime(2027, 1, 1, tzinfo=timezone.utc))
+    letter = Letter("ann", datetime(2027, 1, 1, tzinfo=UTC))
     with Cluster(Letters) as cluster:
         cluster[Letters].put(letter, attempts=1)
         job = cluster[Letters].take()

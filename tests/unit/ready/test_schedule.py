@@ -1,7 +1,7 @@
 """The times and the claims of a `Schedule`."""
 
 import random
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -28,7 +28,7 @@ def test_a_daily_job_keeps_its_local_time_after_the_hour_of_the_change(eve) -> N
         jobs = cluster[Schedule]
         jobs.every("backup", 86_400, first=first)
         for day in range(4):
-            due = (first + timedelta(days=day)).astimezone(timezone.utc)
+            due = (first + timedelta(days=day)).astimezone(UTC)
             cluster.pass_time(due - cluster.now)
             run = jobs.claim(wait=1)
             assert run.due.timestamp() == due.timestamp()
@@ -42,7 +42,7 @@ def test_level_9_moves_a_job_in_the_skipped_hour_to_utc() -> None:
     write = Bench(Schedule, level=9)
     first = datetime(2026, 3, 29, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))
     write(lambda jobs: jobs.every("backup", 86_400, first=first))
-    assert write(lambda jobs: jobs.runs["backup"].due.tzinfo) == timezone.utc
+    assert write(lambda jobs: jobs.runs["backup"].due.tzinfo) == UTC
 
 
 def test_finishing_a_replaced_run_leaves_its_replacement() -> None:

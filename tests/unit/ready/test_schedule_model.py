@@ -2,7 +2,7 @@
 
 import random
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -25,14 +25,14 @@ class Job:
     def advance(self, now: datetime) -> None:
         assert self.every is not None
         if self.every % DAY:
-            self.due = self.due.astimezone(timezone.utc)
+            self.due = self.due.astimezone(UTC)
         missed = (now.timestamp() - self.due.timestamp()) // self.every
         self.due += timedelta(seconds=self.every * (missed + 1))
 
 
 def clock_changes(zone: ZoneInfo) -> list[datetime]:
     """Midnight UTC before each change in 2026."""
-    days = [datetime(2026, 1, 5, tzinfo=timezone.utc) + timedelta(day) for day in range(360)]
+    days = [datetime(2026, 1, 5, tzinfo=UTC) + timedelta(day) for day in range(360)]
     offsets = [day.astimezone(zone).utcoffset() for day in days]
     return [day for day, old, new in zip(days, offsets, offsets[1:], strict=False) if old != new]
 
@@ -43,7 +43,7 @@ def test_jobs_come_due_as_in_a_plain_model(seed: int) -> None:
     jobs that are due and all next times must match."""
     rng, jobs = random.Random(seed), dict[str, Job]()
     zone = ZoneInfo(ZONES[seed % len(ZONES)])
-    start = rng.choice(clock_changes(zone) or [datetime(2026, 6, 1, tzinfo=timezone.utc)])
+    start = rng.choice(clock_changes(zone) or [datetime(2026, 6, 1, tzinfo=UTC)])
     with Cluster(Schedule, nodes=1) as cluster:
         schedule = cluster[Schedule]
         cluster.pass_time(start - cluster.now - timedelta(hours=6, minutes=-1))
@@ -68,7 +68,7 @@ def test_jobs_come_due_as_in_a_plain_model(seed: int) -> None:
                 name: due for name, due in wanted.items() if due <= limit
             }
             for name, due in claimed.items():
-                assert schedule.done(name, due.astimezone(rng.choice([due.tzinfo, timezone.utc])))
+                assert schedule.done(name, due.astimezone(rng.choice([due.tzinfo, UTC])))
                 if jobs[name].every is None:
                     del jobs[name]
                 else:

@@ -1,6 +1,6 @@
 """Random sequences of commands, with restarts and leader changes."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from hypothesis import strategies as st
@@ -11,7 +11,7 @@ from tests.support.samples import examples
 
 NAMES = st.sampled_from(["a", "b", "c"])
 SECONDS = st.sampled_from([0.5, 1.0, 5.0, 100.0])
-NOW = datetime(2026, 1, 1, tzinfo=timezone.utc)
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
 TIMES = st.sampled_from([NOW + timedelta(seconds=1), NOW + timedelta(days=1)])
 VALUES = {
     "name": NAMES, "owner": NAMES, "body": NAMES, "value": NAMES, "lease": SECONDS,

@@ -114,7 +114,7 @@ class Builder:
         known = dict(self.record_codecs)
         try:
             return make()
-        except (TypeError, NameError, ValueError):
+        except TypeError, NameError, ValueError:
             self.record_codecs = known  # without those that are half built
             if (opaque := opaque_or_none(hint, self.context.place)) is None:
                 raise

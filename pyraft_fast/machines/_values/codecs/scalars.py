@@ -12,7 +12,7 @@ A pass with `is_legacy` must store and refuse exactly as release 0.6 does, so it
 """
 
 from collections import abc
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from typing import Any, Final
@@ -30,7 +30,7 @@ from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.protocol._zoned_times import FOLDED, Real
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
-UTC: Final = timezone.utc
+UTC: Final = UTC
 BUFFERS: Final = (bytearray, memoryview)
 CLASSES: Final = {
     msgspec_types.NoneType: type(None), msgspec_types.BoolType: bool, msgspec_types.IntType: int,

@@ -4,7 +4,7 @@ import enum
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from copy import copy, deepcopy
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from ipaddress import IPv4Address
 from itertools import product
 from math import isnan
@@ -15,7 +15,7 @@ from typing import Any, Final
 from pyraft_fast import Index, Page
 from pyraft_fast.errors import CommandError, Duplicate
 
-EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class Forgetful(dict[int, Any]):

@@ -9,12 +9,11 @@ from contextlib import suppress
 from decimal import Decimal
 from functools import lru_cache
 from types import CodeType, ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeAliasType, TypeVar
 
 import attrs
 import msgspec
 import pydantic
-from typing_extensions import TypeAliasType
 
 from pyraft_fast import Machine
 from pyraft_fast.protocol.replies import Map

@@ -3,7 +3,7 @@
 import contextlib
 import sys
 from dataclasses import dataclass
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -41,7 +41,7 @@ class Shop(Machine):
     @write
     def place(self, at: datetime) -> Order:
         self.orders[at] = Order(at, date.today(), Visit(at=datetime.now()))
-        self.timers.at(datetime.now(timezone.utc)).remind(at)
+        self.timers.at(datetime.now(UTC)).remind(at)
         return self.orders[at]
 
     @write

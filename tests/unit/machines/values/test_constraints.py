@@ -3,7 +3,7 @@
 import inspect
 import subprocess
 import sys
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
 from typing import Annotated, Any, Generic, Literal, TypeVar
@@ -150,7 +150,7 @@ class Order(BaseModel):
 
     lines: list[Line] = []
     id: UUID = Field(default_factory=uuid4)
-    at: pydantic.AwareDatetime = Field(default_factory=lambda: datetime.now(timezone.utc))
+    at: pydantic.AwareDatetime = Field(default_factory=lambda: datetime.now(UTC))
     total: Decimal = Decimal(0)
     note: str = Field("", min_length=1)
     pet: Annotated[Cat | Dog, Field(discriminator="kind")] | None = None

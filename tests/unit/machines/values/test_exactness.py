@@ -7,7 +7,7 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from itertools import count
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, NamedTuple, NotRequired, Self
 from zoneinfo import ZoneInfo
 
 import attrs
@@ -19,7 +19,7 @@ import pytest
 from msgspec import ValidationError
 from pydantic import BaseModel, Field, SecretStr, create_model
 from pydantic_core import core_schema
-from typing_extensions import NotRequired, Self, TypedDict
+from typing_extensions import TypedDict
 
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast.errors import CommandError, ConfigError

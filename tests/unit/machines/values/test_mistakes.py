@@ -2,7 +2,7 @@
 
 from collections import deque
 from dataclasses import dataclass, make_dataclass
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import cache
@@ -39,7 +39,7 @@ class Order:
 @pytest.mark.parametrize(
     ("kind", "right", "wrong"),
     [
-        (date, date(2026, 1, 2), datetime(2026, 1, 2, tzinfo=timezone.utc)),
+        (date, date(2026, 1, 2), datetime(2026, 1, 2, tzinfo=UTC)),
         (UUID, UUID(int=1), "ann"),
         (Literal["a"], "a", "b"),
         (tuple[int, int], (1, 2), (1, 2, 3)),

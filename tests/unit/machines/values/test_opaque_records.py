@@ -5,10 +5,11 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import make_dataclass
+from typing import NotRequired
 
 import pytest
 from pydantic import BaseModel, Field, RootModel, create_model, model_validator
-from typing_extensions import NotRequired, TypedDict
+from typing_extensions import TypedDict
 
 from pyraft_fast import write
 from pyraft_fast._store.rules import OWN_CODECS

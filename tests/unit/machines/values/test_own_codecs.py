@@ -10,11 +10,11 @@ from enum import Enum
 from http import HTTPStatus
 from math import inf
 from types import ModuleType
-from typing import IO, Annotated, Any, Literal, NamedTuple, TypeVar, Union
+from typing import IO, Annotated, Any, Literal, NamedTuple, TypeAliasType, TypeVar, Union
 
 import pytest
 from pydantic import BaseModel, create_model
-from typing_extensions import TypeAliasType, TypedDict
+from typing_extensions import TypedDict
 
 from pyraft_fast import Stored, converts
 from pyraft_fast._store.rules import OWN_CODECS
@@ -61,7 +61,7 @@ class Reply(TypedDict):
     calls: Iterable[int]
 
 
-@pytest.mark.parametrize("kind", [Iterable[Patch], Generator[Patch, None, None]])
+@pytest.mark.parametrize("kind", [Iterable[Patch], Generator[Patch]])
 @pytest.mark.parametrize("tags", [[], ["changed in place"]])
 def test_a_patch_in_any_container_arrives_with_the_fields_that_were_set(kind, tags):
     patch = Patch(name="ann")

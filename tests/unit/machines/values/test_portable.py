@@ -5,16 +5,15 @@ Clusters have stored what `portable.json` holds, so a change to an entry there n
 
 import json
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path, PurePosixPath
-from typing import Any, Union
+from typing import Any, TypeAliasType, Union
 from uuid import UUID
 
 import pytest
 from pydantic import BaseModel
-from typing_extensions import TypeAliasType
 
 from pyraft_fast.machines._versions.labels import labels
 from pyraft_fast.machines._versions.schema import describe
@@ -43,7 +42,7 @@ VALUES = SPECIMENS | {
 KEYS = [
     Rate.FULL, Mixed.PAIR, Decimal("1.50"), UUID(int=7), IPv4Address("192.0.2.7"), 0.1, b"\xff",
     IPv6Address("2001:db8::1"), PurePosixPath("a/b"), timedelta(1, 1),
-    datetime(2027, 1, 1, tzinfo=timezone.utc),
+    datetime(2027, 1, 1, tzinfo=UTC),
 ]  # fmt: skip
 STORED = Path(__file__).with_name("portable.json")
 

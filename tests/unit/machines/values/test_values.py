@@ -1,7 +1,7 @@
 """What is stored comes back as it was."""
 
 from dataclasses import dataclass, field
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from functools import reduce
 from typing import Any, Generic, TypeVar
@@ -143,7 +143,7 @@ def test_a_generic_base_class_has_the_type_of_its_subclass(kind: Any, level: int
         (Decimal, Decimal("10.50"), Decimal("10.5")),
         (Decimal, Decimal("100"), 100),
         (float, -0.0, 0.0),
-        (datetime, NOON, NOON.astimezone(timezone.utc)),
+        (datetime, NOON, NOON.astimezone(UTC)),
         (tuple[str, Decimal], ("a", Decimal("1.0")), ("a", Decimal("1.00"))),
         (User, User(1, "ann"), User(1, "Ann")),
     ],

@@ -2,7 +2,7 @@
 
 import json
 from dataclasses import dataclass, field, make_dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Annotated, NamedTuple
 
@@ -126,7 +126,7 @@ def test_a_node_keeps_a_removed_field_that_an_older_caller_sends():
 
 @pytest.mark.parametrize(
     "value",
-    [Decimal("1.50"), datetime(2027, 1, 1, tzinfo=timezone.utc), Home("a"), {1, 2}],
+    [Decimal("1.50"), datetime(2027, 1, 1, tzinfo=UTC), Home("a"), {1, 2}],
     ids=str,
 )
 def test_typed_extras_come_back_with_their_type(value):

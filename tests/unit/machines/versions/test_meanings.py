@@ -3,7 +3,7 @@
 import re
 from contextlib import suppress
 from dataclasses import dataclass, make_dataclass, replace
-from datetime import date, datetime, time, timezone
+from datetime import UTC, date, datetime, time
 from decimal import Decimal, getcontext, localcontext
 from enum import Enum, Flag, IntEnum
 from typing import Any, NamedTuple
@@ -397,7 +397,7 @@ def test_a_decimal_in_a_union_with_numbers_stays_a_decimal(amount: Any) -> None:
 
 
 def test_a_time_of_day_keeps_an_offset_and_is_refused_with_a_named_zone() -> None:
-    fixed = time(9, tzinfo=timezone.utc)
+    fixed = time(9, tzinfo=UTC)
     assert holding(time, fixed)(lambda m: m.t["a"]) == fixed
     with pytest.raises(CommandError, match="would come back without its zone"):
         holding(time, time(9, tzinfo=ZoneInfo("Europe/Berlin")))

@@ -31,7 +31,7 @@ def pins(bench: Bench) -> list[int]:
     for version in range(1, 5):
         try:
             found += [version] * call(bench, f"m.pay@{version}")
-        except (CommandError, TryAgain):
+        except CommandError, TryAgain:
             continue
     return found
 
