@@ -15,9 +15,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from types import MemberDescriptorType, TracebackType
-from typing import Any, Final, TypeVar
-
-ErrorT = TypeVar("ErrorT", bound="RaftException")
+from typing import Any, Final
 
 _KEPT_CHANGES: Final = "; the changes that it had made were kept"
 
@@ -48,7 +46,7 @@ class NeedsServingThread(BaseException):
     """A read in its caller's thread must run again in the serving thread. Do not catch it."""
 
 
-def own(error: ErrorT, is_value: bool = False) -> ErrorT:
+def own[ErrorT: RaftException](error: ErrorT, is_value: bool = False) -> ErrorT:
     """Copy an error for one caller.
 
     In an outage many callers get the same error, and each of them may raise it. With `is_value`,

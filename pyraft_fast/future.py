@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from types import FrameType, TracebackType
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.asyncio_internals import loop_or_none
@@ -27,20 +27,19 @@ from pyraft_fast.errors import (
 
 logger = get_logger("pyraft_fast")
 
-R_co = TypeVar("R_co", covariant=True)
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
-    class _Coroutine(Coroutine[Any, Any, R_co]): ...
+    class _Coroutine[R](Coroutine[Any, Any, R]): ...
 
 else:  # asyncio goes by the methods, and an abstract base class would slow down `isinstance`
 
-    class _Coroutine(Generic[R_co]):
+    class _Coroutine[R]:
         __slots__ = ()
 
 
-class AwaitableCall(_Coroutine[R_co]):
+class AwaitableCall[R](_Coroutine[R]):
     """An awaitable that asyncio also takes for a coroutine, as in `create_task`.
 
     Unlike a coroutine it is under way from the start, and any number of tasks may wait for it.
@@ -51,7 +50,7 @@ class AwaitableCall(_Coroutine[R_co]):
     _runs: dict[object, Any]  # the generator of `__await__`, by task; set on first use
     cr_running = False  # anyio and debuggers ask for the `cr_` attributes
 
-    def __await__(self) -> Generator[Any, None, R_co]:
+    def __await__(self) -> Generator[Any, None, R]:
         raise NotImplementedError
 
     def _give_up(self) -> None:

@@ -11,14 +11,14 @@ A machine is a class whose fields are replicated, and whose marked methods are c
 """
 
 import json
-import random
 import socket
 import ssl
 import threading
 from collections.abc import Callable
 from functools import partial, update_wrapper
 from itertools import takewhile
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from random import Random
+from typing import Any, Concatenate
 
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.methods import (  # noqa: F401  # Calls and OrderedSender were released
@@ -78,12 +78,7 @@ TEXT_COMMANDS = frozenset({"xadd", "publish", "spublish", "eval", "evalsha", "fc
 LEVELS_KEPT = 16  # results of `reading` and `retrying`
 
 
-M = TypeVar("M", bound=Machine)
-T = TypeVar("T")
-P = ParamSpec("P")
-
-
-def _arguments_of(
+def _arguments_of[**P](
     source: Callable[P, object],
 ) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, P], None]]:
     """Give a constructor the signature of `source`, for help(), editors and type checkers."""
@@ -168,7 +163,7 @@ class RaftNode(NodeContextManager):
         return self.get_peers()
 
     @property
-    def random(self) -> random.Random:
+    def random(self) -> Random:
         """A random generator for handlers. For a given command it is the same on every node.
 
         Its numbers can be predicted, so do not use it for secrets. For an id, write
@@ -223,7 +218,7 @@ class RaftNode(NodeContextManager):
 
     # Machines
 
-    def __getitem__(self, machine: type[M]) -> type[M]:
+    def __getitem__[M: Machine](self, machine: type[M]) -> type[M]:
         """The commands of a machine: `await node[Orders].add("a", "pen", 3)`.
 
         A call is sent as soon as you make it, in your OpenTelemetry trace. Several tasks can await
@@ -323,7 +318,7 @@ class RaftNode(NodeContextManager):
 
         return self.engine.calls.read(name, checked)
 
-    def changes(
+    def changes[M: Machine](
         self,
         machine: type[M],
         since: Position | str | None = None,
@@ -347,7 +342,7 @@ class RaftNode(NodeContextManager):
         read = partial(self._read_machine, machine)
         return Changes(self.machines, machine, read, position, lazy, backlog_bytes)
 
-    def until(
+    def until[M: Machine, T](
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None
     ) -> Condition[T]:
         """Wait until a condition is true: `await node.until(Jobs, lambda jobs: jobs.done)`.

@@ -10,7 +10,7 @@ instead, which take the same values and give the same bytes.
 
 from collections import deque
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, NoReturn, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, NoReturn
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
@@ -18,9 +18,8 @@ import msgspec
 from pyraft_fast._base.limits import NESTING_MAX, RECORD_BYTES_MAX
 from pyraft_fast.errors import CommandError, ProtocolError
 
-T = TypeVar("T")
-Buffer: TypeAlias = bytes | bytearray | memoryview
-Unsigned: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]  # msgpack has none above 2**64 - 1
+type Buffer = bytes | bytearray | memoryview
+type Unsigned = Annotated[int, msgspec.Meta(ge=0)]  # msgpack has none above 2**64 - 1
 
 _ANY_BYTES: Final = "surrogateescape"
 _SCALARS: Final = (str, int, float, bytes, bool, type(None))
@@ -55,7 +54,7 @@ def unpackb(data: Buffer) -> Any:
         raise ProtocolError(f"bad msgpack: {str(error) or type(error).__name__}") from None
 
 
-def convert(value: object, layout: type[T], what: str) -> T:
+def convert[T](value: object, layout: type[T], what: str) -> T:
     """Build a `layout` from decoded data. Raises a ProtocolError that names the bad field."""
     try:
         # Without builtin_types, msgspec would accept base64 text in place of bytes.

@@ -11,14 +11,12 @@ import asyncio
 import ssl
 from collections import deque
 from collections.abc import Awaitable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from pyraft_fast._calling.pending import GATHERED_MAX
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import ProtocolError
-
-T = TypeVar("T")
 
 
 class Receiver(Protocol):
@@ -30,7 +28,7 @@ class Receiver(Protocol):
     def exception(self) -> object: ...
 
 
-async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
+async def within[T](seconds: float, work: Awaitable[T], otherwise: str) -> T:
     """Await `work`, or raise a TimeoutError whose message begins with `otherwise`."""
     try:
         return await asyncio.wait_for(work, seconds)

@@ -17,7 +17,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling import blocked_threads
@@ -31,8 +31,6 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
 from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.protocol._tracing import TRACE_MODULE, current_trace
-
-M = TypeVar("M", bound=Machine)
 
 # Sends the words of a command. It may change them in place, to add the machine's version to the
 # name.
@@ -143,7 +141,7 @@ class Waiting:
         self._ask = ask
         self._by_class: dict[type[Machine], Any] = {}
 
-    def __getitem__(self, kind: type[M]) -> M:
+    def __getitem__[M: Machine](self, kind: type[M]) -> M:
         self._find(kind)
         if kind not in self._by_class:
             self._by_class[kind] = _BlockingProxy(Calls(kind, self._ask))
@@ -162,7 +160,7 @@ class MachineCalls:
         self._by_class: dict[type[Machine], Any] = {}
         self.sync = Waiting(find, partial(ask, blocks=True))
 
-    def __getitem__(self, kind: type[M]) -> type[M]:
+    def __getitem__[M: Machine](self, kind: type[M]) -> type[M]:
         self._find(kind)
         if kind not in self._by_class:
             self._by_class[kind] = Calls(kind, self._ask)
@@ -214,7 +212,7 @@ class OrderedSender:
         self._queue: deque[Future] = deque()  # the first one has been sent
         self._pid = os.getpid()
 
-    def __getitem__(self, kind: type[M]) -> type[M]:
+    def __getitem__[M: Machine](self, kind: type[M]) -> type[M]:
         self._find(kind)
         return Calls(kind, self._add)  # type: ignore[return-value]
 

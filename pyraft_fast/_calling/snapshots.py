@@ -18,7 +18,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._ipc.spawn import interpreter
@@ -37,13 +37,12 @@ from pyraft_fast.machines._machines import Machines
 
 logger = get_logger(__name__)
 
-M = TypeVar("M", bound=Machine)
 PROGRESS_ITEMS: Final = 4096  # items between two updates of the progress line
 WARNING: Final = "warning: "  # begins such a line of `restore`
 
 
 @contextmanager
-def open_snapshot(
+def open_snapshot[M: Machine](
     source: str | os.PathLike[str],
     machine: type[M],
     *others: type[Machine],
@@ -146,7 +145,7 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
     return main
 
 
-def read_copy(
+def read_copy[M: Machine](
     path: str, machine: type[M], others: Iterable[type[Machine]]
 ) -> AbstractContextManager[M]:
     """Load a backup, and migrate it to these classes. Returns a context manager for `machine`."""
@@ -228,7 +227,7 @@ def _seal(machine: Machine) -> None:
 
 
 @contextmanager
-def _reading(machine: M) -> Iterator[M]:
+def _reading[M: Machine](machine: M) -> Iterator[M]:
     """Keep a read transaction open, so that the block can use the machine's fields directly."""
     transaction = machine._work
     transaction.is_snapshot = True  # or it would keep the decoded values until the block ends

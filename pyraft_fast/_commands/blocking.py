@@ -13,7 +13,7 @@ when another handler calls it; it returns `otherwise` instead.
 
 from collections.abc import Callable, Hashable, Iterable
 from datetime import timedelta
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._commands.spec import GiveBack, declared, mark
 from pyraft_fast._store.words import number
@@ -23,7 +23,6 @@ from pyraft_fast.protocol.replies import NIL_ARRAY
 
 Own = Callable[..., Any]
 Room = Callable[[Any, Any], int]
-HandlerT = TypeVar("HandlerT", bound=Own)
 SECONDS_MAX: Final = 2**63 / 1000
 
 
@@ -120,13 +119,13 @@ def anything(key: Hashable, value: object) -> int:
     return 1
 
 
-def may_wait(handler: HandlerT) -> HandlerT:
+def may_wait[HandlerT: Own](handler: HandlerT) -> HandlerT:
     """Allow the handler to return `Wait`."""
     mark(handler, may_wait=True)
     return handler
 
 
-def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
+def may_take[HandlerT: Own](give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
     """Like `may_wait`, for a write that consumes something on behalf of its caller.
 
     If the caller has gone by then, `give_back(words, answer)` returns the writes that put it back.

@@ -20,12 +20,11 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from pathlib import Path
 from types import CellType, FunctionType, ModuleType
-from typing import Any, Final, TypeGuard, TypeVar, cast
+from typing import Any, Final, TypeGuard, cast
 
 from pyraft_fast._native._raw_text import TextReplies
 from pyraft_fast.errors import program_frames
 
-T = TypeVar("T")
 DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
 LIBRARY_FOLDERS: Final = tuple(
     path
@@ -64,7 +63,7 @@ def fingerprint(function: Callable[..., object]) -> int:
     return total % (2**32 - 1) + 1
 
 
-def is_instance(value: object, kind: type[T]) -> TypeGuard[T]:
+def is_instance[T](value: object, kind: type[T]) -> TypeGuard[T]:
     """Like `isinstance`, but false for a lazy object that cannot load, such as Django's settings.
 
     Asking `type(value)` would change the fingerprints of code that uses a proxy for a function.

@@ -10,21 +10,20 @@ Older levels lack that. There a script may run only if its text shows that nothi
 
 import re
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from pyraft_fast._commands.spec import SPECS, WRITE, CommandSpec, mark
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Handler, Words, option
 
-HandlerT = TypeVar("HandlerT", bound=Callable[..., object])
 MEMORY_IS_FULL: Final = "memory is full"
 _CALL: Final = re.compile(r"\bp?call\b")
 _NAMED: Final = re.compile(r"\bredis\.p?call\s*\(\s*(['\"])([\w.]+)\1")
 _FREE: Final = frozenset({"allow-oom", "no-writes"})  # flags of scripts and functions
 
 
-def no_growth(handler: HandlerT) -> HandlerT:
+def no_growth[HandlerT: Callable[..., object]](handler: HandlerT) -> HandlerT:
     """Mark a write handler as needing no more memory, so that it still runs on a full node.
 
     @no_growth

@@ -6,7 +6,7 @@ entry, no sync and no work on other nodes.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._commands.handlers.signatures import taking_words
 from pyraft_fast._commands.spec import mark
@@ -14,14 +14,13 @@ from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Handler, Words
 
 Own = Callable[..., Any]  # a user's handler, which takes words or has a signature of its own
-HandlerT = TypeVar("HandlerT", bound=Own)
 
 # An answer for a built-in write whose only effect is on this node's clients. It tells the node to
 # run the write's own handler, once, at the point where a no-op would have been answered.
 RUN_HERE: Final = object()
 
 
-def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
+def idle[HandlerT: Own](answer: Own) -> Callable[[HandlerT], HandlerT]:
     """Decorate a write handler so that `answer(node, words)` replies when nothing would change.
 
     `answer` must not change anything. It returns what the handler would return, or NotImplemented

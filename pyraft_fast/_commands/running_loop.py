@@ -12,7 +12,7 @@ import sys
 import threading
 from asyncio import current_task
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._runtime.asyncio_internals import (
     enter_task,
@@ -20,9 +20,6 @@ from pyraft_fast._runtime.asyncio_internals import (
     loop_or_none,
     set_running_loop,
 )
-
-T = TypeVar("T")
-
 
 _hidden_tasks: Final[dict[int, Any]] = {}  # by the id of their loop, which runs in one thread
 
@@ -42,7 +39,7 @@ def _set_loop_and_task(loop: Any) -> None:
 set_loop: Final = _set_loop_and_task if sys.version_info >= (3, 14) else set_running_loop
 
 
-def with_loop(loop: Any, function: Callable[..., T], *arguments: Any) -> T:
+def with_loop[T](loop: Any, function: Callable[..., T], *arguments: Any) -> T:
     """Call a function as if this loop were running, or with None, as if no loop were."""
     running = loop_or_none()
     try:

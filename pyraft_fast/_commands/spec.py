@@ -20,7 +20,7 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property, partial, update_wrapper
 from types import FunctionType
-from typing import Any, Final, NamedTuple, NoReturn, TypeVar
+from typing import Any, Final, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
 
 from pyraft_fast._commands.envelope import ONCE
@@ -51,7 +51,6 @@ _GROUP_CATEGORIES: Final = {
 _RAW_GROUPS: Final = ("string", "hash", "list", "stream", "scripting")  # their replies may be raw
 _DOCUMENTED: Final = re.compile(r"(`?[^\s`:]+)(| [^`:]*)`?: *(.+)")
 
-HandlerT = TypeVar("HandlerT", bound=Callable[..., Any])
 GiveBack = Callable[[Any, Any], list[list[Any]]]
 
 
@@ -468,27 +467,27 @@ class Commands(dict[str, CommandSpec]):
         """The commands as a handler table."""
         return {name: spec.entry for name, spec in self.items()}
 
-    def read(
+    def read[HandlerT: Callable[..., Any]](
         self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(READ, syntax, since, summary, fields)
 
-    def write(
+    def write[HandlerT: Callable[..., Any]](
         self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(WRITE, syntax, since, summary, fields)
 
-    def local(
+    def local[HandlerT: Callable[..., Any]](
         self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(LOCAL, syntax, since, summary, fields)
 
-    def connection(
+    def connection[HandlerT: Callable[..., Any]](
         self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(CONNECTION, syntax, since, summary, fields)
 
-    def _add(
+    def _add[HandlerT: Callable[..., Any]](
         self, kind: str, syntax: str, since: str, summary: str, fields: dict[str, object]
     ) -> Callable[[HandlerT], HandlerT]:
         fields = {"kind": kind, "group": self._group, "since": since, **fields}

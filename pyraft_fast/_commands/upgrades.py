@@ -6,7 +6,7 @@
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from threading import RLock
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -34,7 +34,7 @@ class MachineOffer(NamedTuple):
     is_usable: bool  # it fits the stored state
 
 
-NodeOffers: TypeAlias = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
+type NodeOffers = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
 
 
 class MigratingNode(Protocol):

@@ -13,16 +13,15 @@ an entry for it. `raft_versions_needed` in INFO lists the versions that are stil
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from pyraft_fast._commands.handlers.signatures import taking_words
 from pyraft_fast._commands.spec import DeclaredVersion, mark
 
 Own = Callable[..., Any]  # a user's handler
-HandlerT = TypeVar("HandlerT", bound=Own)
 
 
-def version(
+def version[HandlerT: Own](
     number: int, earlier: Mapping[int, Own] | None = None
 ) -> Callable[[HandlerT], HandlerT]:
     """Declare a write handler's version. `earlier` maps older versions to their functions.

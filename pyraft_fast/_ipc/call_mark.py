@@ -6,7 +6,7 @@ the GIL or after it has died, and the next start finds it too. Writing it takes 
 
 import mmap
 import os
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._native._entry import unpackb
@@ -17,7 +17,7 @@ PREFIX: Final = packb([KIND, 0, 0])[:-1]
 GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.time_limits.suspects`
 GUILTY_PREFIX: Final = packb([GUILTY_KIND, 0, 0])[:-1]
 
-Memory: TypeAlias = mmap.mmap | bytearray
+type Memory = mmap.mmap | bytearray
 
 
 class RunningCall(NamedTuple):

@@ -17,11 +17,10 @@ import threading
 import time
 from collections.abc import Callable
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast.errors import StartError
 
-T = TypeVar("T")
 HUB_SECONDS: Final = 0.05  # between two turns of a real thread's own greenlets
 EXIT_SECONDS_MAX: Final = 2.0
 POLL_SECONDS: Final = 0.01
@@ -158,7 +157,7 @@ def _never_free(hub_loop: object) -> None:
     ctypes.pythonapi.Py_IncRef(ctypes.py_object(hub_loop))
 
 
-def start_apart(start: Callable[[], T]) -> T:
+def start_apart[T](start: Callable[[], T]) -> T:
     """Call a function that makes an event loop of asyncio's and starts a thread for it.
 
     Under gevent, both the loop and the greenlet belong to the real thread that has made them.

@@ -1,10 +1,10 @@
 """Log records and their values: one format for the disk, the peers and the ring."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Final, NoReturn, TypeAlias, final
+from typing import Any, Final, NoReturn, final
 
 # bytes, bytearray, memoryview, mmap: whatever has the buffer protocol
-_Buffer: TypeAlias = Any
+type _Buffer = Any
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 

@@ -1,14 +1,14 @@
 """RESP: bytes to commands and replies, values to bytes."""
 
 from collections.abc import Iterable
-from typing import Any, NoReturn, Self, TypeAlias, final
+from typing import Any, NoReturn, Self, final
 
 from typing_extensions import disjoint_base
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 
 # bytes, bytearray, memoryview: whatever has the buffer protocol
-_Buffer: TypeAlias = Any
+type _Buffer = Any
 
 @disjoint_base
 class _Inbox:

@@ -1,8 +1,8 @@
 """The entries of a stream, stored as bytes."""
 
-from typing import Any, TypeAlias, final
+from typing import Any, final
 
-_Entry: TypeAlias = tuple[Any, ...]
+type _Entry = tuple[Any, ...]
 
 def shown_id(entry_id: int, /) -> str: ...
 

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from typing_extensions import disjoint_base
 
-_Buffer: TypeAlias = Any
+type _Buffer = Any
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 VERSION: Final = 1

@@ -15,7 +15,7 @@ import dataclasses
 import signal
 from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 from pyraft_fast._ipc.loop import soon
 from pyraft_fast._node.lifecycle import Lifecycle
@@ -31,7 +31,6 @@ from pyraft_fast.future import Future, in_thread
 
 # SIGINT is not among these, because Python already turns it into an exception.
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGHUP)
-SelfT = TypeVar("SelfT", bound="NodeContextManager")
 
 
 @dataclasses.dataclass(slots=True)
@@ -56,7 +55,7 @@ class NodeContextManager(Lifecycle):
 
     # In a thread
 
-    def __enter__(self: SelfT) -> SelfT:
+    def __enter__[SelfT: NodeContextManager](self: SelfT) -> SelfT:
         """Start the node and wait until it can answer. See `start` and `wait_ready` for errors.
 
         This waits for the other members without a time limit. To set one, call `start()` and
@@ -84,7 +83,7 @@ class NodeContextManager(Lifecycle):
 
     # In an event loop
 
-    async def __aenter__(self: SelfT) -> SelfT:
+    async def __aenter__[SelfT: NodeContextManager](self: SelfT) -> SelfT:
         """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
         loop = asyncio.get_running_loop()
         self._supervisor.run_tasks_in(loop)

@@ -19,7 +19,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.admin import log_level
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from pyraft_fast._server.shared_node.shared_node import Assignment, SharedNode
     from pyraft_fast._server.web.server import Web
 
-T = TypeVar("T")
 JOIN_SECONDS: Final = 2.0  # how long to wait for a stopping worker's threads
 HTTP_BACKLOG: Final = 64
 READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
@@ -60,7 +59,7 @@ READY_WARN_SECONDS: Final = (5.0, 30.0)
 PYRAFT_INTERNALS: Final = ("set_leader", "do_leader", "do_follower", "do_candidate", "append_entry")
 
 
-class _OverridableProperty(Generic[T]):
+class _OverridableProperty[T]:
     """A property that a program can overwrite, since it may use that name for its own attribute.
 
     It has no `__set__`, so Python prefers a value in the instance's dict.

@@ -9,7 +9,7 @@ The layout:
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pyraft_fast._native._rdb import crc64, encode_elements
 from pyraft_fast._rdb.dialects import is_later_valkey, read_in_dialect
@@ -43,7 +43,7 @@ class RdbLibrary(NamedTuple):
     code: str
 
 
-Entry: TypeAlias = Key | RdbLibrary
+type Entry = Key | RdbLibrary
 
 
 def read_file(reader: RdbReader) -> Iterator[Entry]:

@@ -5,13 +5,12 @@ The simulator does that to inspect each step.
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from mypy_extensions import mypyc_attr as mypyc_attr
 else:
-    T = TypeVar("T")
 
-    def mypyc_attr(**_: object) -> Callable[[T], T]:
+    def mypyc_attr[T](**_: object) -> Callable[[T], T]:
         """Return a decorator that does nothing."""
         return lambda cls: cls

@@ -4,7 +4,7 @@ import contextlib
 import os
 import signal
 from collections.abc import Callable
-from typing import BinaryIO, Generic, Protocol, TypeVar
+from typing import BinaryIO, Protocol
 
 from pyraft_fast._runtime.fork import fork, fork_for_program
 
@@ -15,16 +15,13 @@ class Channel(Protocol):
     def close(self) -> None: ...
 
 
-C = TypeVar("C", bound=Channel)
-
-
 def open_pipe(buffer_bytes: int = -1) -> tuple[BinaryIO, BinaryIO]:
     """The ends of a channel from a child: an unbuffered reader, and a buffered writer."""
     reader, writer = os.pipe()
     return open(reader, "rb", 0), open(writer, "wb", buffer_bytes)
 
 
-class ForkedChild(Generic[C]):
+class ForkedChild[C: Channel]:
     """A child that calls `work` with its end of a channel, and exits with the status returned.
 
     `ends` are the parent's and the child's, or one file twice. This object closes them, even if the

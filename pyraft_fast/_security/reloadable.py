@@ -8,17 +8,15 @@ stays in use and the reason is logged once.
 import os
 import time
 from collections.abc import Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pyraft_fast.errors import ConfigError
 
 POLL_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 30.0  # refused files can become good: a certificate that is not valid yet
 
-T = TypeVar("T")
 
-
-class Reloadable(Generic[T]):
+class Reloadable[T]:
     """The value that `load` builds from `files`. Raises ConfigError if the first load fails.
 
     `check(old, new)` raises ConfigError to refuse a new value. `warn` gets a line for each change.

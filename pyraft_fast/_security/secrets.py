@@ -13,7 +13,7 @@ begin with "#" too, so a line that stands alone is always taken as the secret.
 import hmac
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyraft_fast._config.passwords import is_comment, lines_of, read_text
 from pyraft_fast._config.settings import Settings
@@ -28,7 +28,7 @@ CALLING: Final = "calling"
 CALLED: Final = "called"
 
 
-Secret: TypeAlias = list[bytes]  # the keys that a node accepts; it calls others with the first
+type Secret = list[bytes]  # the keys that a node accepts; it calls others with the first
 
 
 def watch_secret(what: str, settings: Settings, warn: Callable[[str], None]) -> Reloadable[Secret]:

@@ -21,7 +21,7 @@ import errno
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
-from typing import Any, NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from pyraft_fast._base.limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT
 from pyraft_fast._base.serialization import convert, packb, unpackb
@@ -128,7 +128,7 @@ def snapshot_path(folder: str, nid: str, epoch_seconds: int, index: int) -> str:
 
 # Writing
 
-_Items: TypeAlias = Iterable[tuple[Any, int, Any, int | None]] | StoredItems
+type _Items = Iterable[tuple[Any, int, Any, int | None]] | StoredItems
 
 
 def write_snapshot(

@@ -21,7 +21,7 @@ This module has only the agreement's types and encoding. `_server.upgrades` nego
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
@@ -47,7 +47,7 @@ AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}(/text)?")  # see `_commands.pins`
 # Which words of a command are keys (`_commands.handlers.key_layouts`).
-KeyLayout: TypeAlias = tuple[int, ...]
+type KeyLayout = tuple[int, ...]
 LAYOUT_LENGTH: Final = 5  # the length of a `KeyLayout` that is not empty
 
 
@@ -111,7 +111,7 @@ class HandlerVersion(NamedTuple):
 
 
 # In place of a version: the ids of the nodes that lack it, and so cause the command to be refused.
-Lacking: TypeAlias = tuple[str, ...]
+type Lacking = tuple[str, ...]
 
 
 class Agreement(NamedTuple):

@@ -14,7 +14,7 @@ the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore 
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._base.limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._commands.acl.users import Users
@@ -32,9 +32,7 @@ from pyraft_fast.errors import CommandError, StorageError
 
 COUNT: Final = "databases"  # the name of the log entry that sets the number of databases
 COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
-Number: TypeAlias = int | str  # a str names a store that clients cannot select
-T = TypeVar("T")
-StoreT = TypeVar("StoreT", bound="OwnedDatabase")
+type Number = int | str  # a str names a store that clients cannot select
 
 
 def name_in(name: str, number: Number) -> str:
@@ -57,8 +55,8 @@ class OwnedDatabase(ScannedDatabase, Protocol):
 
     @property
     def may_expire(self) -> bool: ...
-    def new_database(self: StoreT, number: Number) -> StoreT: ...
-    def exchange(self: StoreT, other: StoreT) -> None: ...
+    def new_database[StoreT: OwnedDatabase](self: StoreT, number: Number) -> StoreT: ...
+    def exchange[StoreT: OwnedDatabase](self: StoreT, other: StoreT) -> None: ...
     def may_have_due(self) -> bool: ...
     def remove_due(self, count_max: int) -> int: ...
     def next_deadline_ms(self) -> int | None: ...
@@ -76,7 +74,7 @@ class _Part(NamedTuple):
     is_built_in: bool = True
 
 
-class Databases(Generic[StoreT]):
+class Databases[StoreT: OwnedDatabase]:
     """All databases of one node. Each store is created when it is first entered."""
 
     __slots__ = (
@@ -173,7 +171,7 @@ class Databases(Generic[StoreT]):
             raise CommandError("DB index is out of range")
         return number
 
-    def change(self, number: Number, name: str, run: Callable[[StoreT], T]) -> T:
+    def change[T](self, number: Number, name: str, run: Callable[[StoreT], T]) -> T:
         """Call `run` with a store, and return its result. Use this to write to another database.
 
         A command's digest covers only its own database. So the changes of `run` get a separate

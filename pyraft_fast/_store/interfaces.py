@@ -5,13 +5,12 @@ there would be a cycle, so it uses `Database` in its annotations.
 """
 
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker
 from pyraft_fast._store.agreement import Agreement
 
 Key = Any  # str from clients; in-process calls can use other types, such as bytes
-T = TypeVar("T")
 
 
 class Database(Protocol):
@@ -46,7 +45,7 @@ class NamedDatabases(Protocol):
 
     def __contains__(self, number: str) -> bool: ...
     def enter(self, number: int | str) -> Database: ...
-    def change(self, number: str, name: str, run: Callable[[Database], T]) -> T: ...
+    def change[T](self, number: str, name: str, run: Callable[[Database], T]) -> T: ...
 
 
 class OnceSessions(Protocol):

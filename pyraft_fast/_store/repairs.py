@@ -21,7 +21,7 @@ only the handlers that may have caused a difference.
 
 import json
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, NoReturn, Protocol
 
 from pyraft_fast._store import rules
 from pyraft_fast._store.agreement import HandlerVersion
@@ -39,7 +39,7 @@ SUSPENDED_MAX: Final = 1000  # with more suspensions, the oldest one ends
 SUSPECT: Final = "differed "
 RECURS_MS: Final = 3_600_000  # a command that differs twice within this time is suspended
 SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
-Side: TypeAlias = dict[str, int]  # when each of its nodes had started, in ms by its own clock
+type Side = dict[str, int]  # when each of its nodes had started, in ms by its own clock
 
 
 class Suspension(NamedTuple):

@@ -19,7 +19,7 @@ values.
 
 from collections.abc import Generator
 from itertools import chain
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._streams import EntryBlock
@@ -32,8 +32,6 @@ from pyraft_fast._store.types.streams import (
 )
 
 STEP_PENDING: Final = 512  # pending entries to load between pauses
-
-ThawedT = TypeVar("ThawedT")
 
 
 def _split_id(entry_id: int) -> tuple[int, int]:
@@ -130,7 +128,7 @@ def _thaw_group(group: ConsumerGroup, names: list[Any], pending: list[int]) -> G
             yield
 
 
-def at_once(steps: Generator[None, None, ThawedT]) -> ThawedT:
+def at_once[ThawedT](steps: Generator[None, None, ThawedT]) -> ThawedT:
     """Run a generator to its end, and return its result."""
     while True:
         try:

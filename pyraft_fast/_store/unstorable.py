@@ -8,7 +8,7 @@ module walks it again, to tell the handler's author about the *fault*:
 
 from collections.abc import Callable, Iterable
 from datetime import datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._base.limits import STORED_INT_DIGITS_MAX
 from pyraft_fast._native._entry import packb
@@ -39,7 +39,7 @@ SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 PRUNABLE: Final = CONTAINERS | {LongList, RedisSet}  # the types from which `pruning` removes parts
-StorableTest: TypeAlias = Callable[[object], bool]  # the level decides whether enums pass
+type StorableTest = Callable[[object], bool]  # the level decides whether enums pass
 
 
 def snapshot_fault(value: object) -> str:

@@ -2,13 +2,10 @@
 
 import ssl
 from collections.abc import Iterable
-from typing import TypeVar
 
 from pyraft_fast._calling.operation import SILENCE_SECONDS, TIMEOUT_SECONDS
 from pyraft_fast.client._binding import ClusterBinding
 from pyraft_fast.client._rules import ClusterState
-
-AnyClient = TypeVar("AnyClient", bound="BaseClient")
 
 
 class BaseClient:
@@ -56,7 +53,7 @@ class OneCluster:
     def __init__(self) -> None:
         self._binding = ClusterBinding(is_fixed=True)
 
-    def bind(self, client: AnyClient) -> AnyClient:
+    def bind[AnyClient: BaseClient](self, client: AnyClient) -> AnyClient:
         """Tie a client to this cluster, and return it. It must not have sent anything yet."""
         client._cluster.binding = self._binding
         return client

@@ -25,7 +25,7 @@ Nothing here does I/O. `_census` asks the nodes, and passes in their answers as 
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.cluster_ids import replaced_clusters
 from pyraft_fast._config.address import Address
@@ -84,7 +84,7 @@ class NodeIdentity(NamedTuple):
         return cls(cluster, cluster, info["raft_node_id"], len(info["raft_voters"].split(",")))
 
 
-Census: TypeAlias = Mapping[Address, NodeIdentity]  # the nodes that have answered
+type Census = Mapping[Address, NodeIdentity]  # the nodes that have answered
 
 
 class Sighting(NamedTuple):

@@ -23,7 +23,7 @@ import os
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._calling.async_connection import AsyncConnection, within
 from pyraft_fast._calling.methods import Calls
@@ -43,7 +43,6 @@ from pyraft_fast.machines._classes.machine import Machine
 if TYPE_CHECKING:
     from typing import Self
 
-M = TypeVar("M", bound=Machine)
 
 # A forked child keeps its parent's senders here, so that they are never garbage-collected. Both
 # processes share one epoll instance, from which a finalizer could remove the parent's sockets.
@@ -70,7 +69,7 @@ class AsyncClient(BaseClient):
             kind = self._cluster.learn(name, about)
         return await self._run((name, *words), kind, timeout)
 
-    def __getitem__(self, machine: type[M]) -> type[M]:
+    def __getitem__[M: Machine](self, machine: type[M]) -> type[M]:
         """The commands of a machine: `await client[Orders].add("a", "pen", 3)`."""
         calls = self._calls.get(machine)
         if calls is None:
@@ -78,7 +77,9 @@ class AsyncClient(BaseClient):
         return calls  # type: ignore[return-value]
 
     @contextlib.asynccontextmanager
-    async def snapshot(self, machine: type[M], *others: type[Machine]) -> AsyncIterator[M]:
+    async def snapshot[M: Machine](
+        self, machine: type[M], *others: type[Machine]
+    ) -> AsyncIterator[M]:
         """Like `Client.snapshot`, for `async with`. A thread loads the copy."""
         with await asyncio.to_thread(snapshot_through, self, machine, others) as copy:
             yield copy

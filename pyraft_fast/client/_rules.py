@@ -29,7 +29,7 @@ from collections.abc import Iterable, Sequence
 from copy import copy
 from itertools import chain, cycle
 from math import inf
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._base.limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._base.refusals import is_machine_redirection, redirection
@@ -465,7 +465,7 @@ class ClusterState:
 
 
 # Connections with the same key are interchangeable: (their group, whether they are for calls).
-PoolKey: TypeAlias = tuple[ClusterState, bool]
+type PoolKey = tuple[ClusterState, bool]
 
 
 class ClusterOperation(Operation):

@@ -20,7 +20,7 @@ import traceback
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._calling.operation import READ, CommandKind
@@ -47,7 +47,6 @@ from pyraft_fast.machines._classes.machine import Machine
 if TYPE_CHECKING:
     from typing import Self
 
-M = TypeVar("M", bound=Machine)
 REFRESH_WAIT_SECONDS: Final = 0.5  # short, because refreshing the members delays an answer
 
 
@@ -114,14 +113,14 @@ class Client(BaseClient):
             kind = self._cluster.learn(name, self._run(("COMMAND", "INFO", name), READ, timeout))
         return self._run((name, *words), kind, timeout)
 
-    def __getitem__(self, machine: type[M]) -> M:
+    def __getitem__[M: Machine](self, machine: type[M]) -> M:
         """The commands of a machine: `client[Orders].add("a", "pen", 3)`."""
         calls = self._calls.get(machine)
         if calls is None:
             calls = self._calls[machine] = self._calls_of(machine)
         return calls
 
-    def _calls_of(self, machine: type[M]) -> M:
+    def _calls_of[M: Machine](self, machine: type[M]) -> M:
         """Build a machine's proxy. It expects futures, so we give it ones that are already done."""
 
         def send(words: list[Any], kind: CommandKind) -> Future:
@@ -133,7 +132,9 @@ class Client(BaseClient):
         # which machines exist, so it passes one that accepts every class.
         return Waiting(lambda kind: None, call_sender(machine, send))[machine]
 
-    def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
+    def snapshot[M: Machine](
+        self, machine: type[M], *others: type[Machine]
+    ) -> AbstractContextManager[M]:
         """A read-only copy of a machine in this process: `with client.snapshot(Desk) as desk`.
 
         It has the machine's fields, indexes and reads, and every write acknowledged so far.
@@ -350,7 +351,7 @@ class Client(BaseClient):
         self._pid = os.getpid()
 
 
-def snapshot_through(
+def snapshot_through[M: Machine](
     client: BaseClient, machine: type[M], others: Iterable[type[Machine]]
 ) -> AbstractContextManager[M]:
     """Download a backup, and load a read-only copy of `machine` from it, for either client.

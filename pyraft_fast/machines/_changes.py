@@ -35,7 +35,7 @@ import time
 from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping
 from functools import partial
 from types import SimpleNamespace
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast.errors import ConfigError, Unavailable
@@ -52,9 +52,6 @@ from pyraft_fast.machines._state.fields import StoredFields
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 
-M = TypeVar("M", bound=Machine)
-K = TypeVar("K")
-T = TypeVar("T")
 RETRY_SECONDS: Final = 0.1  # before asking for the whole state again
 CHANGES_AT_ONCE: Final = 100  # before a coroutine yields to its event loop
 
@@ -86,7 +83,7 @@ class Change(NamedTuple):
     is_gone: bool = False
 
 
-class Changes(Generic[M]):
+class Changes[M: Machine]:
     """The changes of one machine. Use `async for` in a coroutine, and `for` in a thread.
 
     Iteration starts with the whole state, or after the given position, and ends when the node
@@ -121,7 +118,7 @@ class Changes(Generic[M]):
         if backlog_bytes:
             self._feed.keep_for(self)
 
-    def of(self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
+    def of[K, T](self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
         """Follow one dict, with its types: `node.changes(Shop).of(lambda shop: shop.orders)`."""
         # `select` is a function so that type checkers can infer the dict's types. To learn which
         # dict it selects, we call it with a stand-in whose attributes are their own names.
@@ -313,7 +310,7 @@ def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
     return state
 
 
-class Condition(AwaitableCall[T]):
+class Condition[T](AwaitableCall[T]):
     """The value of a condition once it becomes true. Await it, or call `get`."""
 
     __slots__ = ("_read", "_seconds")
@@ -353,7 +350,7 @@ class _TimedOut:
 TIMED_OUT: Final = _TimedOut()
 
 
-def until(
+def until[M: Machine, T](
     read: ReadFunction,
     machines: Machines,
     kind: type[M],

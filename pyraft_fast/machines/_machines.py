@@ -18,10 +18,10 @@ The node calls `add` before it starts. Afterwards, `submit_pinned` sends the pro
 `reading` lets other code look at a machine's state. Throughout, `kind` is a machine's class.
 """
 
-import random
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Protocol, TypeVar, cast
+from random import Random
+from typing import Any, Protocol, cast
 
 from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
@@ -52,8 +52,6 @@ from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.plan import conflict_of
 from pyraft_fast.machines._versions.registry import Registry
 
-M = TypeVar("M", bound=Machine)
-
 
 class MachineHost(Protocol):
     """The node's interface for machines."""
@@ -63,7 +61,7 @@ class MachineHost(Protocol):
         """The data of the node."""
 
     @property
-    def random(self) -> random.Random:
+    def random(self) -> Random:
         """The random generator of the running command."""
 
     @property
@@ -208,7 +206,7 @@ class Machines:
         if data is not None:
             self._transaction.note_unknown(form, data, value)
 
-    def _random(self) -> random.Random:
+    def _random(self) -> Random:
         """The generator for the running command. A write that the leader executes has its own."""
         # `captured` collects such a write's changes for the log, and is None for other commands.
         return self._node.random if self._transaction.captured is None else self._executor.random
@@ -248,7 +246,7 @@ class Machines:
         # A value of None deletes an item. No deadlines are set, and no items change position.
         self._executor.store([store_change(store_name, dict.fromkeys(names), {}, ())])
 
-    def find(self, kind: type[M]) -> M:
+    def find[M: Machine](self, kind: type[M]) -> M:
         """This node's instance of a class. Raises ConfigError if it has none."""
         machine = self._known.get(kind)
         if machine is None:
@@ -310,7 +308,7 @@ class Machines:
 
         return self.reading(release.shape.kind, state)()
 
-    def reading(
+    def reading[M: Machine](
         self,
         kind: type[M],
         look: Callable[[M], Any],

@@ -13,7 +13,7 @@ node that has no machines.
 import json
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -35,7 +35,7 @@ PAGE_BYTES: Final = 256 * KIB  # a page ends early after this much
 VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 
 # `Machines.reading`, which wraps a function so that it runs like one of a machine's reads.
-Reading: TypeAlias = Callable[[type[Machine], Callable[[Machine], Any]], Callable[[], Any]]
+type Reading = Callable[[type[Machine], Callable[[Machine], Any]], Callable[[], Any]]
 
 
 def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words) -> str:

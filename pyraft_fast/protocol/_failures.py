@@ -13,15 +13,13 @@ from collections.abc import Callable, Iterator
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from types import ModuleType
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 import msgspec
 
 from pyraft_fast.errors import HandlerError, RaftException, ReplyError, program_frames, text_of
 from pyraft_fast.protocol._answers import RawReply
-
-ErrorT = TypeVar("ErrorT", bound=BaseException)
 
 CODE: Final = "RAFT.RAISED"
 DETAILS_BYTES_MAX: Final = 16 * 1024  # beyond that, only the error line is sent
@@ -43,7 +41,7 @@ CONTAINERS: Final[dict[str, Callable[[Any], Any]]] = {
 }
 
 # Turns an enum member or a record into JSON's terms, or back. It may raise anything.
-ObjectCodec: TypeAlias = Callable[[Any], Any]
+type ObjectCodec = Callable[[Any], Any]
 
 
 class Details(msgspec.Struct):
@@ -250,7 +248,7 @@ def imported_class(module: str, qualname: str) -> type | None:
     return found if isinstance(found, type) else None
 
 
-def subclasses_of(kind: type[ErrorT]) -> Iterator[type[ErrorT]]:
+def subclasses_of[ErrorT: BaseException](kind: type[ErrorT]) -> Iterator[type[ErrorT]]:
     """All classes that extend an exception class, directly or not."""
     for subclass in type.__subclasses__(kind):
         yield subclass

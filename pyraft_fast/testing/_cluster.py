@@ -28,7 +28,7 @@ import threading
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._calling.snapshots import machines_over, read_stores
@@ -70,8 +70,6 @@ from pyraft_fast.testing._replica import InProcessReplica
 from pyraft_fast.testing._replies import Reply, as_received, warn_if_unsendable
 from pyraft_fast.testing._report import Differs, format_report
 from pyraft_fast.testing._timeline import BEGINNING, Timeline
-
-M = TypeVar("M", bound=Machine)
 
 # The timers of these classes repeat forever, so the timeline must not count them as pending work.
 POLLERS: Final = (ApplyStall, Expiry, Memory, NodeService, Readiness)
@@ -158,7 +156,7 @@ class Cluster:
 
     # Commands
 
-    def __getitem__(self, kind: type[M]) -> M:
+    def __getitem__[M: Machine](self, kind: type[M]) -> M:
         """The commands of a machine, which answer at once: `cluster[Orders].add("a", "pen", 3)`."""
         __tracebackhide__ = True
         self._program.add(kind)
@@ -628,6 +626,6 @@ class Later:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def __getitem__(self, kind: type[M]) -> type[M]:
+    def __getitem__[M: Machine](self, kind: type[M]) -> type[M]:
         self._cluster.handlers.add(kind)
         return Calls(kind, self._cluster._call)  # type: ignore[return-value]

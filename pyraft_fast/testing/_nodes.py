@@ -9,7 +9,7 @@ swaps its class and attributes for those of a simulated node, until the test end
 """
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._base.limits import LOG_ITEMS_MAX
 from pyraft_fast._commands.spec import Source, declared
@@ -22,10 +22,6 @@ from pyraft_fast.machines._changes import Changes, Condition
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._callbacks import ReplacedCallbacks
-
-M = TypeVar("M", bound=Machine)
-T = TypeVar("T")
-NodeT = TypeVar("NodeT", bound="SimulatedNode")
 
 # A program's node keeps these while it stands for a simulated one: its cache of proxies such as
 # `node[Orders]`, to which routes may be bound, its parsed flags, and its logger.
@@ -46,16 +42,16 @@ class SimulatedNode(RaftNode):
             self.engine.program.add(machine)
         return super()._find(machine)
 
-    def __getitem__(self, machine: type[M]) -> type[M]:
+    def __getitem__[M: Machine](self, machine: type[M]) -> type[M]:
         self._find(machine)
         return super().__getitem__(machine)
 
-    def changes(self, machine: type[M], *args: Any, **options: Any) -> Changes[M]:
+    def changes[M: Machine](self, machine: type[M], *args: Any, **options: Any) -> Changes[M]:
         """Follow a machine's changes, and add the machine first if it is new."""
         self._find(machine)
         return super().changes(machine, *args, **options)
 
-    def until(
+    def until[M: Machine, T](
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None
     ) -> Condition[T]:
         """Wait for a condition on a machine, and add the machine first if it is new."""
@@ -91,14 +87,14 @@ class SimulatedNode(RaftNode):
         except RaftException as error:
             raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
 
-    def __enter__(self: NodeT) -> NodeT:
+    def __enter__[NodeT: SimulatedNode](self: NodeT) -> NodeT:
         self.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.shutdown()
 
-    async def __aenter__(self: NodeT) -> NodeT:
+    async def __aenter__[NodeT: SimulatedNode](self: NodeT) -> NodeT:
         return self.__enter__()
 
     async def __aexit__(self, *_: object) -> None:

@@ -14,7 +14,7 @@ that takes words. `declared(adapter).adapts` is the original, and is None for ot
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
 from functools import cache
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from pyraft_fast._commands.handlers.signatures import adapted
 from pyraft_fast._commands.spec import declared
@@ -38,7 +38,7 @@ class Location(NamedTuple):
 
 # The locations of the machines, and a tuple for each handler: (command name, location of its
 # function, flags, fewest arguments, most arguments).
-ProgramLocations: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
+type ProgramLocations = tuple[list[Location], list[tuple[str, Location, str, int, int]]]
 
 
 class NotFound(RaftException):

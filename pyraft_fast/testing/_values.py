@@ -17,7 +17,6 @@ from typing import (
     Any,
     Final,
     Literal,
-    TypeAlias,
     Union,
     get_args,
     get_origin,
@@ -33,8 +32,8 @@ from pyraft_fast.machines._values.hints import underlying
 from pyraft_fast.machines._values.records import hints_of, list_fields
 from pyraft_fast.testing._steps import keywords_of
 
-Strategy: TypeAlias = "st.SearchStrategy[Any]"
-Overrides: TypeAlias = Mapping[Any, Strategy]  # by type, or by a parameter's or field's name
+type Strategy = st.SearchStrategy[Any]
+type Overrides = Mapping[Any, Strategy]  # by type, or by a parameter's or field's name
 DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 SIZE_MAX: Final = 3  # elements per container
 

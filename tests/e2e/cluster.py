@@ -18,7 +18,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 import redis
 from redis.backoff import NoBackoff
@@ -42,10 +41,9 @@ CLAIMED: deque[int] = deque()  # oldest first
 CLAIMED_MAX = 100  # more than any test needs, and few enough to leave ports for other runs
 PASSING_CODES = ("CLUSTERDOWN", "TRYAGAIN", "UNCERTAIN")
 EXIT_DIVERGED = 4
-T = TypeVar("T")
 
 
-def eventually(
+def eventually[T](
     condition: Callable[[], T],
     seconds: float = WAIT_SECONDS,
     what: str | Callable[[], str] = "",

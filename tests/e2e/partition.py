@@ -20,7 +20,7 @@ import socket
 import struct
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import read_hello
@@ -34,7 +34,6 @@ HELD_BYTES_MAX: Final = 64 << 20
 ANSWER_SECONDS: Final = 10.0
 RESET_AT_CLOSE: Final = struct.pack("ii", 1, 0)
 Way = tuple[str, str]  # a route: (sender, receiver)
-T = TypeVar("T")
 
 
 class Fate(enum.Enum):
@@ -69,7 +68,7 @@ class Network:
         self._loop.run_forever()
         self._loop.close()
 
-    def _do(self, work: Coroutine[Any, Any, T]) -> T:
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(ANSWER_SECONDS)
 
     def serve(self, node: Node) -> None:

@@ -16,7 +16,7 @@ import os
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._base import limits
 from pyraft_fast._base.thresholds import thresholds
@@ -47,8 +47,6 @@ SHAPE: Final = Shape(
     read_bytes=64 * limits.KIB,
     late_seconds=0.0001,
 )
-
-T = TypeVar("T")
 
 
 class Node(Machine):
@@ -285,7 +283,7 @@ class Cluster:
         """Let time pass."""
         self.world.run(self.now + seconds)
 
-    def run_until(
+    def run_until[T](
         self, condition: Callable[[], T], seconds: float = WAIT_SECONDS, what: str = ""
     ) -> T:
         """Return the first true value of `condition`. Fails if none comes within `seconds`."""
@@ -304,7 +302,7 @@ class Cluster:
         self.run_until(future.done, seconds, repr(future))
         return future.result() if isinstance(future, asyncio.Future) else future.get(0)
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run a coroutine beside the test. It can await replies, calls and `asyncio.sleep`."""
         return self.simulation.connections.spawn(work)
 

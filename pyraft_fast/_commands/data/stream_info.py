@@ -1,7 +1,7 @@
 """XINFO: describes a stream, its groups and their consumers."""
 
 import sys
-from typing import Final, TypeVar
+from typing import Final
 
 from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast._commands.data.streams import shown, stream
@@ -21,8 +21,6 @@ from pyraft_fast._store.words import (
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
 
-T = TypeVar("T")
-
 COMMANDS: Final = Commands("stream")
 
 _SHOWN: Final = 10  # the default COUNT of FULL
@@ -33,7 +31,7 @@ _HELP: Final = (
 )
 
 
-def _sorted(named: dict[str, T]) -> list[tuple[str, T]]:
+def _sorted[T](named: dict[str, T]) -> list[tuple[str, T]]:
     return sorted(named.items(), key=lambda item: byte_text(item[0]))
 
 

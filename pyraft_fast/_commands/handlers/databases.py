@@ -4,18 +4,19 @@ The choice belongs to the function and not to its entry in the table, because no
 functions. So it is rolled out like any other change of code, and each `@version` has its own.
 """
 
+from collections.abc import Callable
 from types import FunctionType
 from typing import Any
 
 from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._commands.fingerprint import package
-from pyraft_fast._commands.spec import HandlerT, mark
+from pyraft_fast._commands.spec import mark
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.targets import target_of
 from pyraft_fast._store.words import Handler, Words
 
 
-def callers_database(handler: HandlerT) -> HandlerT:
+def callers_database[HandlerT: Callable[..., Any]](handler: HandlerT) -> HandlerT:
     """Run the handler in the database that its client has selected.
 
     That holds for the data, deadlines and inner commands of the `node` that it receives. Without
@@ -25,7 +26,7 @@ def callers_database(handler: HandlerT) -> HandlerT:
     return handler
 
 
-def database_0(handler: HandlerT) -> HandlerT:
+def database_0[HandlerT: Callable[..., Any]](handler: HandlerT) -> HandlerT:
     """State that the handler uses database 0 for all clients, so that the node does not warn."""
     mark(handler, in_callers_database=False)
     return handler

@@ -12,7 +12,7 @@ from decimal import Decimal
 from functools import partial
 from inspect import Parameter
 from types import NoneType, SimpleNamespace, UnionType
-from typing import Annotated, Any, Final, TypeAlias, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, Union, get_args, get_origin, get_type_hints
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.handlers.arguments import Argument, TypedCall
@@ -23,7 +23,6 @@ from pyraft_fast._commands.spec import (
     UNDESCRIBED,
     WRITE,
     CommandSpec,
-    HandlerT,
     declared,
     mark,
 )
@@ -32,19 +31,19 @@ from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast._store.words import Words
 
 KEY_MARK: Final = "the name of a key"
-Key: TypeAlias = Annotated[str, KEY_MARK]
+Key = Annotated[str, KEY_MARK]
 """A `str` that names a key. Permissions and groups go by a handler's keys."""
 
-Function: TypeAlias = Callable[..., Any]
+type Function = Callable[..., Any]
 # To mypy, a list of functions with different signatures is no list of callables.
-Handlers: TypeAlias = Sequence[Any] | Mapping[str, Any]
+type Handlers = Sequence[Any] | Mapping[str, Any]
 KINDS: Final = (str, bytes, bool, int, float, Decimal)
 # The fields of a spec that our other decorators set
 MARKS: Final = ("in_callers_database", "stated", "grows", "idle", "may_wait", "give_back")
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
 
-def write_handler(function: HandlerT) -> HandlerT:
+def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     """Make a command of a function that changes data. It runs on every node.
 
     Its first parameter is the node. The others are the command's arguments, each a `Key`, `str`,
@@ -59,7 +58,7 @@ def write_handler(function: HandlerT) -> HandlerT:
     return function
 
 
-def read_handler(function: HandlerT) -> HandlerT:
+def read_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     """Like `write_handler`, for a function that only reads. It runs on the node that is asked.
 
     In `node.data`, it can still find a key that has just expired. To hide such a key, call

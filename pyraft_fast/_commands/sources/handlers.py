@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import lru_cache, partial
 from itertools import chain
 from types import FunctionType, MethodType
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import bare, definitions, first_line, package, unwrapped
 from pyraft_fast._commands.sources.dependencies import Dependencies, TooMuchSource
@@ -22,7 +22,7 @@ from pyraft_fast._commands.sources.names import Names, names_of
 from pyraft_fast._commands.sources.spelling import spell
 
 LAYERS_MAX: Final = 100  # wrappers and enclosed functions of one handler
-ClassPlace: TypeAlias = tuple[SourceModule, ast.ClassDef]
+type ClassPlace = tuple[SourceModule, ast.ClassDef]
 
 
 class HandlerSource(NamedTuple):

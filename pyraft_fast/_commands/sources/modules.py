@@ -17,7 +17,7 @@ from importlib.machinery import ModuleSpec
 from importlib.util import decode_source, find_spec
 from pathlib import Path
 from pkgutil import get_importer
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import file_of, parse_source, read_source
 
@@ -171,7 +171,7 @@ class SourceModule:
         return ".".join(filter(None, [*parts, node.module]))
 
 
-Place: TypeAlias = tuple[SourceModule, ast.AST]
+type Place = tuple[SourceModule, ast.AST]
 
 
 def _bound_name(node: ast.AST) -> str | None:

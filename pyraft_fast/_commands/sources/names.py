@@ -23,7 +23,7 @@ from functools import cached_property, lru_cache
 from itertools import islice
 from pathlib import Path
 from pkgutil import iter_modules
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS, package
 from pyraft_fast._commands.sources.modules import (
@@ -41,7 +41,7 @@ NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")  # the header of a s
 NODE_ALIAS: Final = "pyraft_fast.Node"  # another name of `RaftNode`
 ALIAS_IMPORT: Final = re.compile(r"pyraft_fast(\.| import (\([^)]*|.*)| as (?s:.*)\.)\bNode\b")
 # The meaning of an expression. A str is the full name of something in a library.
-Target: TypeAlias = Variable | SourceModule | str
+type Target = Variable | SourceModule | str
 
 
 class Names:

@@ -6,7 +6,7 @@ membership changes to the leader. A name may resolve to several machines, so `lo
 
 import asyncio
 import socket
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._base.limits import KIB
 from pyraft_fast._base.serialization import convert
@@ -34,8 +34,6 @@ USER_TIMEOUT_MS: Final = 3000  # close a connection whose data go unacknowledged
 NOT_SENT_BYTES_MAX: Final = 256 * KIB  # a short kernel queue lets us see whether data move
 # In the answer of a node that has taken over a member's address. No release has a code for it.
 OTHER_CLUSTER: Final = "belongs to a different cluster"
-
-Connected = TypeVar("Connected", bound=asyncio.BaseProtocol)
 
 
 class Unreachable(RaftException):
@@ -67,7 +65,7 @@ async def look_up(text: str) -> list[Address]:
     return [Address(host, address.port) for host in hosts]
 
 
-async def connect(
+async def connect[Connected: asyncio.BaseProtocol](
     protocol: Connected, client_address: Address, auth: Authenticator | None = None, to: str = ""
 ) -> tuple[asyncio.Transport, Connected]:
     """Connect `protocol` to the peer port of `client_address`, which must have an IP.

@@ -5,7 +5,7 @@ through `serialization.convert`. A field that a later release adds needs a defau
 """
 
 from enum import IntEnum
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
@@ -15,11 +15,11 @@ from pyraft_fast._security.secrets import CODE_BYTES, NONCE_BYTES
 
 MAGIC: Final = "pyraft-fast peer"
 
-Incarnation: TypeAlias = Annotated[int, Meta(ge=0, le=INCARNATION_MAX)]
-Offset: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
-Word: TypeAlias = Annotated[str, Meta(max_length=32)]
-Name: TypeAlias = Annotated[str, Meta(max_length=512)]  # a node's id or address
-Text: TypeAlias = Annotated[str, Meta(max_length=4096)]
+type Incarnation = Annotated[int, Meta(ge=0, le=INCARNATION_MAX)]
+type Offset = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+type Word = Annotated[str, Meta(max_length=32)]
+type Name = Annotated[str, Meta(max_length=512)]  # a node's id or address
+type Text = Annotated[str, Meta(max_length=4096)]
 
 
 class FrameType(IntEnum):

@@ -7,7 +7,7 @@ connection knows the node's permissions and watches as an `Authorizer` and a `Wa
 """
 
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import Users
@@ -17,9 +17,6 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._store.watches import Watch, WatchEntry
 from pyraft_fast.errors import RaftException
-
-ConnectionT = TypeVar("ConnectionT")
-ConnectionT_contra = TypeVar("ConnectionT_contra", contravariant=True)
 
 
 class Client(Protocol):
@@ -58,7 +55,7 @@ class ProcessClient(Protocol):
     def drop_replies(self, error: RaftException) -> None: ...
 
 
-class Authorizer(Protocol[ConnectionT_contra]):
+class Authorizer[ConnectionT](Protocol):
     """Logs a connection in, and adds its user to its scripts. `Permissions` implements it.
 
     `begin` gives a new client the default user, or returns the error that keeps it out. `become`
@@ -68,17 +65,17 @@ class Authorizer(Protocol[ConnectionT_contra]):
 
     users: Users
 
-    def begin(self, connection: ConnectionT_contra) -> RaftException | None: ...
-    def become(self, connection: ConnectionT_contra, user: User) -> None: ...
+    def begin(self, connection: ConnectionT) -> RaftException | None: ...
+    def become(self, connection: ConnectionT, user: User) -> None: ...
     def identify(
-        self, connection: ConnectionT_contra, words: list[str], answer: Callable[[], object]
+        self, connection: ConnectionT, words: list[str], answer: Callable[[], object]
     ) -> object: ...
     def signed(
-        self, connection: ConnectionT_contra, command: BoundCommand, words: list[str]
+        self, connection: ConnectionT, command: BoundCommand, words: list[str]
     ) -> tuple[BoundCommand, list[str]]: ...
 
 
-class WatchKeeper(Protocol[ConnectionT]):
+class WatchKeeper[ConnectionT](Protocol):
     """Keeps each client's WATCH, and logs its conditional EXEC. `ClientWatches` implements it.
 
     A `Watch` is an id that is unique in the cluster, and a `WatchEntry` adds its size and

@@ -8,7 +8,7 @@ passwords in built-in commands.
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._commands.envelope import split_envelope, wrap
 from pyraft_fast._config.settings import SETTINGS
@@ -30,7 +30,7 @@ _ESCAPED_BYTES: Final = [
 ]
 
 # By the name of a machine's command: whether the argument at a position, from 1, is secret.
-SecretParameters: TypeAlias = Mapping[str, Callable[[int], bool]]
+type SecretParameters = Mapping[str, Callable[[int], bool]]
 
 
 def without_secret_arguments(words: Words, secrets: SecretParameters) -> Words:

@@ -1,13 +1,13 @@
 """The objects that the dispatch table uses, and whose packages it may not import."""
 
 from collections.abc import Hashable, Iterable, Mapping, Sized
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store.words import Words
 from pyraft_fast.future import Future
 
-KeysByDatabase: TypeAlias = Mapping[int, Iterable[Hashable]]
+type KeysByDatabase = Mapping[int, Iterable[Hashable]]
 
 
 class BlockedClients(Protocol):

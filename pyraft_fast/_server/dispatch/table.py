@@ -20,7 +20,7 @@ its slot again as it runs.
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
@@ -76,9 +76,6 @@ from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.worker.worker import Worker
 
 SPELLINGS_MAX: Final = 4096  # per cache, since clients can mix upper and lower case at will
-
-CommandT = TypeVar("CommandT")
-NameT = TypeVar("NameT")
 
 
 class DispatchTable:
@@ -521,7 +518,7 @@ class DispatchTable:
         """Cache the digesting wrapper of a command that was looked up at `version`."""
         self._cache(self.digested, name, digested, version)
 
-    def _cache(
+    def _cache[NameT, CommandT](
         self, known: dict[NameT, CommandT], name: NameT, command: CommandT, version: int
     ) -> None:
         """Cache a command that was looked up at `version`, under its name as typed."""

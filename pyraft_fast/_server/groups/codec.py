@@ -3,14 +3,12 @@
 from collections.abc import Callable
 from functools import cache
 from types import GenericAlias
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, get_type_hints
 
 import msgspec
 
 from pyraft_fast._server.groups.slots import Slots
 from pyraft_fast.errors import CommandError
-
-T = TypeVar("T")
 
 
 def encode(value: object) -> bytes:
@@ -18,7 +16,7 @@ def encode(value: object) -> bytes:
     return msgspec.msgpack.encode(value, enc_hook=lambda slots: slots.ranges)
 
 
-def decode(data: bytes, kind: type[T]) -> T:
+def decode[T](data: bytes, kind: type[T]) -> T:
     """Decode a value of this type. Raises CommandError."""
     try:
         return msgspec.msgpack.decode(data, type=kind, dec_hook=lambda _, ranges: Slots.of(ranges))

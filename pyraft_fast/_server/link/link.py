@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from pyraft_fast._ipc.pipe import ExecutedBatch, Ready
 from pyraft_fast._ipc.readiness import KEEP_LEAD
@@ -14,7 +14,7 @@ from pyraft_fast._store.computed import system_command
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain
 from pyraft_fast.future import Future
 
-Spawn: TypeAlias = Callable[[asyncio.AbstractEventLoop, ConsensusEvents], Consensus]
+type Spawn = Callable[[asyncio.AbstractEventLoop, ConsensusEvents], Consensus]
 
 
 class Link:

@@ -20,7 +20,7 @@ begins a new store, and its key is that store's name. Redis' databases have numb
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -32,7 +32,7 @@ from pyraft_fast._store.kinds import Kinds, RecordedKinds, read_kinds, split_sto
 from pyraft_fast._store.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
 
 TASK_LOCK: Final = "leader-tasks"  # a reserved name, so its kind is known without a class
-KindsOf: TypeAlias = Callable[[str, int], Kinds | None]  # by a machine's name and version
+type KindsOf = Callable[[str, int], Kinds | None]  # by a machine's name and version
 
 
 def is_machine_title(store_name: str) -> bool:

@@ -14,7 +14,7 @@ Methods return errors instead of raising them, and run in the relay loop.
 
 from collections.abc import Callable
 from itertools import count
-from typing import Any, TypeAlias
+from typing import Any
 
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.blocking import Wait
@@ -133,4 +133,4 @@ class OwnerLink(Channel):
         return error
 
 
-Link: TypeAlias = LocalLink | OwnerLink
+type Link = LocalLink | OwnerLink

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from traceback import walk_tb
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._calling import blocked_threads
 from pyraft_fast._ipc.loop import soon
@@ -177,4 +177,4 @@ class ThreadRun:
             self._on_done()
 
 
-TaskRun: TypeAlias = LoopRun | ThreadRun
+type TaskRun = LoopRun | ThreadRun

@@ -33,7 +33,7 @@ which arguments are data keys, so that a sharded cluster can route the command.
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 
 from msgspec import Meta, Struct
 
@@ -49,9 +49,8 @@ from pyraft_fast._store.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SO
 PROGRAM_NOTE: Final = 3
 NOTE_VERSION: Final = 2
 
-T = TypeVar("T")
-Offers: TypeAlias = Mapping[str, tuple[HandlerVersion, ...]]
-Commands: TypeAlias = Mapping[str, HandlerVersion | Lacking]
+type Offers = Mapping[str, tuple[HandlerVersion, ...]]
+type Commands = Mapping[str, HandlerVersion | Lacking]
 
 
 class Program(NamedTuple):
@@ -233,7 +232,7 @@ def next_agreement(
     """
     machines = {name for program in programs.values() for name in program.machines}
 
-    def handlers(commands: Mapping[str, T]) -> dict[str, T]:
+    def handlers[T](commands: Mapping[str, T]) -> dict[str, T]:
         return {key: commands[key] for key in commands if key.rpartition(".")[0] not in machines}
 
     # Drop the fingerprints that `level` does not have: `source` begins at COUNTED_SOURCES (9), and

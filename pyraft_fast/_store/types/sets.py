@@ -6,14 +6,12 @@ nodes that ran the same operations have the same order, and snapshots preserve i
 """
 
 from collections.abc import Hashable, Iterable, Iterator, MutableSet, Set
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from pyraft_fast._native._elements import SetIterator
 
-T = TypeVar("T")
 
-
-def in_order(members: Iterable[T]) -> list[T]:
+def in_order[T](members: Iterable[T]) -> list[T]:
     """List the members. A built-in set is sorted, so the hash seed does not affect the order."""
     if isinstance(members, (set, frozenset)):
         return sorted(members, key=lambda member: (type(member).__name__, repr(member)))

@@ -26,7 +26,7 @@ from array import array
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._tools.replay.differences import (
@@ -52,7 +52,7 @@ COPY_ADVICE: Final = (
     "newest snapshot"
 )
 # Fetches the encoded value and the deadline of each of some keys.
-Values: TypeAlias = Callable[[list[Any]], list[Held]]
+type Values = Callable[[list[Any]], list[Held]]
 
 
 class LastWriter(NamedTuple):

@@ -13,7 +13,7 @@ import contextlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from itertools import zip_longest
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -30,12 +30,12 @@ PACKED_BYTES_MAX: Final = 4 << 20  # larger values travel as a shortened repr
 TEXT_MAX: Final = 80  # longer strings are shown from the first difference
 SHUFFLED_MAX: Final = 20  # lists up to this length are shown whole if only the order differs
 TEXT: Final = -1  # an extra type code, for display text
-Packed: TypeAlias = bytes
-Item: TypeAlias = tuple[Any, int, Any, int | None]  # as a snapshot has them
+type Packed = bytes
+type Item = tuple[Any, int, Any, int | None]  # as a snapshot has them
 # The fields of machines that hold raw bytes instead of msgpack, as (store, key). A key of "" stands
 # for all items of the store.
-PlainBytes: TypeAlias = Collection[tuple[str, str]]
-Held: TypeAlias = Sequence[Any]  # a key's packed value, and its deadline in ms or None
+type PlainBytes = Collection[tuple[str, str]]
+type Held = Sequence[Any]  # a key's packed value, and its deadline in ms or None
 
 
 class ValueChange(NamedTuple):

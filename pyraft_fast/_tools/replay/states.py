@@ -8,7 +8,7 @@ grows with the differences and not with the data.
 
 from collections.abc import Iterable, Iterator
 from itertools import zip_longest
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._native._entry import crc32c, packb, unpackb
 from pyraft_fast._storage.parts import hashable
@@ -18,7 +18,7 @@ from pyraft_fast._tools.replay.differences import by_database
 from pyraft_fast.errors import CommandError
 
 BLOCK_KEYS: Final = 1024
-KeyChecksum: TypeAlias = tuple[Any, int]  # a key and its checksum
+type KeyChecksum = tuple[Any, int]  # a key and its checksum
 
 
 def checksum_of(data: bytes) -> int:

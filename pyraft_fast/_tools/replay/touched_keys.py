@@ -5,13 +5,13 @@ not enough here: machines keep their state in named databases, and a command can
 them, or create one. This module starts and stops all trackers together, and merges their notes.
 """
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker, digest, mix
 from pyraft_fast._store.store import Store
 
-Keys: TypeAlias = list[Any]
+type Keys = list[Any]
 
 
 def _nothing() -> int:

@@ -10,7 +10,7 @@ which show where two programs differ. `Trace` then records just those places in 
 from array import array
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._native._resp import encode
@@ -23,7 +23,7 @@ from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 BLOCK_NUMBERS: Final = 3 * 4096  # three numbers for each of 4096 commands
 RESP3: Final = 3  # the protocol version that tells most types apart
 NOBODY: Final = ("", 0, "")  # the name, index and command line of an unknown writer
-Function: TypeAlias = Callable[[Any, list[Any]], Any]
+type Function = Callable[[Any, list[Any]], Any]
 
 
 class CommandObserver(Protocol):

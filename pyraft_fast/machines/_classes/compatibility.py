@@ -9,7 +9,7 @@ In this module, `name` is the command's attribute in its class.
 
 import inspect
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._classes.machine import Command, Machine
@@ -18,7 +18,7 @@ from pyraft_fast.machines._classes.method import Method
 logger = get_logger(__name__)
 
 # Returns the commands of an earlier version's class, by attribute.
-MethodsOf: TypeAlias = Callable[[type[Machine]], Mapping[str, Method]]
+type MethodsOf = Callable[[type[Machine]], Mapping[str, Method]]
 
 
 def declared_since(machine_class: type[Machine], name: str, command: Command[Any, Any, Any]) -> int:

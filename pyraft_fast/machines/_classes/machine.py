@@ -31,10 +31,7 @@ from typing import (
     ClassVar,
     Concatenate,
     Final,
-    Generic,
     NoReturn,
-    ParamSpec,
-    TypeVar,
     overload,
 )
 
@@ -51,9 +48,6 @@ from pyraft_fast.machines._values.table import Table
 if TYPE_CHECKING:
     from pyraft_fast.machines._values.answer import Answer
 
-M = TypeVar("M", bound="Machine")
-P = ParamSpec("P")
-R = TypeVar("R")
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 MICROSECOND: Final = timedelta(microseconds=1)
@@ -81,7 +75,7 @@ class NothingYet(BaseException):
 Work = MachineTransaction  # a released name, which programs may import
 
 
-def with_fresh_defaults(method: Callable[..., R]) -> Callable[..., R]:
+def with_fresh_defaults[R](method: Callable[..., R]) -> Callable[..., R]:
     """Give each call its own copy of a default such as `[]`, which must not outlast the command.
 
     Python shares one default among all calls. A change to it would be state that is not replicated.
@@ -100,7 +94,7 @@ def with_fresh_defaults(method: Callable[..., R]) -> Callable[..., R]:
     return call if mutable else method
 
 
-class Command(Generic[M, P, R]):
+class Command[M: Machine, **P, R]:
     """A method that is a command of its machine.
 
     `@write` and `@read` put this descriptor in the method's place, with their options. Through
@@ -174,11 +168,11 @@ class Command(Generic[M, P, R]):
 
 
 @overload
-def write(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
+def write[M: Machine, **P, R](method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 
 @overload
-def write(
+def write[M: Machine, **P, R](
     *,
     waits: bool = False,
     grows: bool = True,
@@ -231,11 +225,11 @@ def write(
 
 
 @overload
-def read(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
+def read[M: Machine, **P, R](method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 
 @overload
-def read(
+def read[M: Machine, **P, R](
     *, waits: bool = False, since: int | None = None, internal: bool = False
 ) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
 
@@ -375,7 +369,7 @@ class Machine:
         """A random generator. In a test cluster, it gives the same numbers in every run."""
         return self._random()
 
-    def other(self, machine: type[M]) -> M:
+    def other[M: Machine](self, machine: type[M]) -> M:
         """Another machine of this node. Its changes are part of the running command.
 
         A call to one of its commands is checked like one from outside, and undone if it raises.

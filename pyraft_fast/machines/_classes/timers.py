@@ -9,18 +9,11 @@ from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from pyraft_fast._output.loggers import get_logger
 
 logger = get_logger(__name__)
-
-if TYPE_CHECKING:
-    import typing_extensions
-
-    M = typing_extensions.TypeVar("M", default=Any)
-else:
-    M = TypeVar("M")
 
 
 @dataclass
@@ -46,7 +39,7 @@ class Timer:
     clock: str = ""
 
 
-class Timers(Mapping[Any, Timer], Generic[M]):
+class Timers[M = Any](Mapping[Any, Timer]):
     """Calls of a machine's writes that run later: `timers: Timers`.
 
         self.timers.after(900, key=id).release(id)

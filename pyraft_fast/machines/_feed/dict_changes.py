@@ -6,16 +6,13 @@ A machine's feed mixes all fields, so its keys and values are untyped. This is t
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from pyraft_fast.machines._feed.feed import Position
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 
 @dataclass(frozen=True)
-class DictChange(Generic[K, V]):
+class DictChange[K, V]:
     """Items that were set, and keys that are gone. With `is_whole`, `items` is the whole dict."""
 
     items: Mapping[K, V]
@@ -25,7 +22,7 @@ class DictChange(Generic[K, V]):
     position: Position
 
 
-class DictChanges(Generic[K, V]):
+class DictChanges[K, V]:
     """The feed of one dict. Use `async for` in a coroutine, and `for` in a thread."""
 
     def __init__(self, changes: Any, field: str) -> None:

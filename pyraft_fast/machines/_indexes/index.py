@@ -7,7 +7,7 @@ copy that is bound to that node's table. Its methods each build one `Query`, whi
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast.errors import CommandError as CommandError  # earlier releases offered it here
 from pyraft_fast.errors import ConfigError
@@ -18,24 +18,21 @@ from pyraft_fast.machines._indexes.query import Query
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 
-P = ParamSpec("P")
-R = TypeVar("R")
-V = TypeVar("V")
-Where = Callable[[V], object] | None
+type Where[V] = Callable[[V], object] | None
 # We use neither name. They are here for programs that import them.
 SHARDS: Final = 61
 Order = IndexBinding
 
 
 @dataclass
-class Page(Generic[V]):
+class Page[V]:
     """Some items of an index. Pass `next` as `after` to get more; it is None on the last page."""
 
     items: list[V]
     next: str | None
 
 
-def _warning_of_lone_bound(query: Callable[P, R]) -> Callable[P, R]:
+def _warning_of_lone_bound[**P, R](query: Callable[P, R]) -> Callable[P, R]:
     """Warn about `by_author.keys(7)`, which reads like a lookup and means "from 7 on"."""
 
     @wraps(query)
@@ -49,7 +46,7 @@ def _warning_of_lone_bound(query: Callable[P, R]) -> Callable[P, R]:
     return checked
 
 
-class Index(Generic[V]):
+class Index[V]:
     """The items of a table in the order of some of their fields.
 
         by_price: Index[Seat] = Index("seats", "price")

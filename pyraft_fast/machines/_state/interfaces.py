@@ -5,14 +5,14 @@ class, which documents the methods.
 """
 
 from collections.abc import Iterable
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.write_set import WriteSet
 from pyraft_fast.machines._values.value_type import ValueType
 
 # A `StoreView`, whose module imports this one.
-AnyView: TypeAlias = Any
+type AnyView = Any
 
 
 class ChangeFeed(Protocol):

@@ -9,7 +9,7 @@ import contextlib
 import warnings
 from collections.abc import Generator
 from functools import lru_cache
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 
@@ -26,11 +26,10 @@ from pyraft_fast.protocol._plain import unpack_plain
 
 logger = get_logger(__name__)
 
-R_co = TypeVar("R_co", covariant=True)
 ANSWER_SECONDS: Final = 10.0  # a node answers much sooner, unless the command blocks
 
 
-class Answer(AwaitableCall[R_co]):
+class Answer[R](AwaitableCall[R]):
     """The answer to a command, which comes later: await it, make it a task, or call `get`.
 
     Errors are raised. The command runs even if nobody waits for it; an error is then logged.
@@ -68,7 +67,7 @@ class Answer(AwaitableCall[R_co]):
         """Whether the answer has arrived."""
         return self.future.done()
 
-    def get(self, timeout: float | None = ANSWER_SECONDS) -> R_co:
+    def get(self, timeout: float | None = ANSWER_SECONDS) -> R:
         """Return the answer. Raises NoAnswer after `timeout` seconds; None waits forever."""
         self._is_awaited = True
         try:
@@ -95,7 +94,7 @@ class Answer(AwaitableCall[R_co]):
         """Cancel the call. `AwaitableCall` calls this if its task ends before it begins to wait."""
         self.cancel()
 
-    def __await__(self) -> Generator[Any, None, R_co]:
+    def __await__(self) -> Generator[Any, None, R]:
         self._is_awaited = True
         try:
             answer = yield from self.future.__await__()
@@ -108,7 +107,7 @@ class Answer(AwaitableCall[R_co]):
     def _adapt(self, error: BaseException) -> None:
         """Let a subclass change an error in place, just before the caller gets it."""
 
-    def _take(self, answer: Any) -> R_co:
+    def _take(self, answer: Any) -> R:
         """Decode the result. Raises WrongAnswer if it does not fit the declared return type."""
         try:
             return self._value_type.take(answer)  # type: ignore[no-any-return]
@@ -125,7 +124,7 @@ class Answer(AwaitableCall[R_co]):
         return "correct its annotation"
 
 
-class AnswerInRollout(Answer[R_co]):
+class AnswerInRollout[R](Answer[R]):
     """An answer from a machine whose earlier version may still be running the commands.
 
     A program often keeps that version as a copy of its old module, with copies of its exceptions.

@@ -13,7 +13,7 @@ import typing
 from collections import abc
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin
+from typing import Annotated, Any, Final, get_args, get_origin
 
 from msgspec import UNSET, ValidationError
 
@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.hints import underlying
 from pyraft_fast.machines._values.limits import RULES, Limit
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
 
-Check: TypeAlias = Callable[[Any], Any]  # returns the value, or raises ValidationError
+type Check = Callable[[Any], Any]  # returns the value, or raises ValidationError
 LIBRARIES: Final = ("msgspec", "annotated_types", "pydantic")
 
 

@@ -17,7 +17,7 @@ from datetime import datetime
 from decimal import Decimal
 from enum import Enum, auto
 from types import ModuleType
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from msgspec import UNSET
@@ -33,7 +33,7 @@ SEQUENCES: Final = (list, tuple, deque)
 ABSENT: Final = object()
 
 # The class and the name of the innermost field around a value, if there is one.
-Owner: TypeAlias = tuple[type, str] | None
+type Owner = tuple[type, str] | None
 
 
 class Change(Enum):

@@ -17,7 +17,6 @@ from typing import (
     ForwardRef,
     Literal,
     NamedTuple,
-    TypeAlias,
     TypeVar,
     get_args,
     get_origin,
@@ -27,7 +26,7 @@ from typing import (
 from pyraft_fast.machines._values.times import real_class
 
 # The classes, functions and aliases in whose modules a name is looked up, nearest first.
-Scope: TypeAlias = tuple[Any, ...]
+type Scope = tuple[Any, ...]
 UNIONS: Final = (typing.Union, types.UnionType)
 QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
 COMPARED_DEPTH_MAX: Final = 24  # two aliases that contain themselves could be compared forever

@@ -15,7 +15,7 @@ does not make a list of an `Iterable` before writing it, and leaves reading an e
 import contextlib
 from collections.abc import Generator, Iterable, Iterator
 from enum import Enum
-from typing import Any, Final, TypeAlias, get_args, get_origin
+from typing import Any, Final, get_args, get_origin
 
 from msgspec import ValidationError
 
@@ -32,7 +32,7 @@ from pyraft_fast.machines._values.purpose import INSPECT, Purpose, UnknownFields
 
 RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
 # The occurrences of one unknown field: the data of each record that has it, and its value there.
-Occurrences: TypeAlias = list[tuple[dict[str, Any], Any]]
+type Occurrences = list[tuple[dict[str, Any], Any]]
 
 
 class Opaque(PseudoScalar):

@@ -6,13 +6,9 @@ These classes are interfaces for programs and their type checkers. At run time, 
 
 from abc import abstractmethod
 from collections.abc import MutableMapping
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class Table(MutableMapping[K, V]):
+class Table[K, V](MutableMapping[K, V]):
     """A dict whose items may expire: `locks: Table[str, Lock]`.
 
     An item keeps its expiry when it is changed in place. To replace it, use `set`, which says what
@@ -40,7 +36,7 @@ class Table(MutableMapping[K, V]):
         self.expire(key, seconds)
 
 
-class Leases(Table[K, V]):
+class Leases[K, V](Table[K, V]):
     """A Table whose time counts only while the cluster works: `holders: Leases[str, Holder]`.
 
     Use it for items that their owners must keep renewing. During an outage nobody can, so the items

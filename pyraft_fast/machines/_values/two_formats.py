@@ -21,7 +21,7 @@ from collections import OrderedDict
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Final, TypeAlias, get_origin
+from typing import Any, Final, get_origin
 
 from msgspec import UNSET, ValidationError
 
@@ -46,7 +46,7 @@ from pyraft_fast.machines._values.tagged import Tagged
 EXACT: Final = "@exact"
 ITERABLES: Final = (Iterable, Generator)
 REFUSALS: Final = (ValidationError, TypeError, ValueError)
-AliasedField: TypeAlias = tuple[str, RecordField, Codec]  # it starts with pydantic's key for it
+type AliasedField = tuple[str, RecordField, Codec]  # it starts with pydantic's key for it
 
 
 def is_marked(data: Any) -> bool:

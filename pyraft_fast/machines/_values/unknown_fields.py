@@ -18,7 +18,7 @@ objects, or `Order(**vars(order))` would fail.
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from msgspec import ValidationError
 
@@ -32,10 +32,10 @@ from pyraft_fast.machines._values.walk import records_in
 
 logger = get_logger(__name__)
 
-Place: TypeAlias = tuple[str, str]  # an item's table, such as "shop.orders", and its stored key
-FieldName: TypeAlias = str | int  # a position, in a record that is stored like a tuple
-Fields: TypeAlias = dict[FieldName, Any]
-Original: TypeAlias = tuple[RecordCodec, Any, Fields]  # a fetched record with its unknown fields
+type Place = tuple[str, str]  # an item's table, such as "shop.orders", and its stored key
+type FieldName = str | int  # a position, in a record that is stored like a tuple
+type Fields = dict[FieldName, Any]
+type Original = tuple[RecordCodec, Any, Fields]  # a fetched record with its unknown fields
 NOT_STORABLE: Final = (ValidationError, TypeError, ValueError, OverflowError)
 # The three fates of an unknown field in a new record, as the warning words them.
 LOST: Final = "is missing from it"

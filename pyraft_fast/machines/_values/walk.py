@@ -10,7 +10,7 @@ Our paths (`places`) must equal those in the schema, since `drops` are matched a
 from collections.abc import Container, Iterator
 from copy import copy
 from itertools import repeat
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast.machines._values.codecs import (
     Choice,
@@ -30,7 +30,7 @@ from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.two_formats import TwoFormats, is_marked
 
 OPAQUE_PATH: Final = "[...]"  # to any depth in a type that only pydantic knows
-Child: TypeAlias = tuple[Edge, Any, Any]  # with its data and its value
+type Child = tuple[Edge, Any, Any]  # with its data and its value
 
 
 class Record(NamedTuple):

@@ -7,14 +7,14 @@ command writes the item. So items keep their position and expiry.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.kinds import SPARE
 from pyraft_fast.machines._state.tables import StoredDict
 
 # Takes an item's name and its old stored value, and returns the new stored value.
-Convert: TypeAlias = Callable[[str, Any], Any]
+type Convert = Callable[[str, Any], Any]
 
 
 class Conversion:

@@ -6,7 +6,7 @@ exchanges the two.
 """
 
 from collections.abc import Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._store.results import StoreChange, store_change
@@ -16,7 +16,7 @@ from pyraft_fast.machines._versions.conversion import TableConverter
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.stores import size_of
 
-Item: TypeAlias = tuple[str, Any, int | None]  # name, stored value, deadline
+type Item = tuple[str, Any, int | None]  # name, stored value, deadline
 
 
 def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[Any]]]:

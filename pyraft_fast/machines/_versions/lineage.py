@@ -11,7 +11,7 @@ can run a command at all.
 
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.agreement import MACHINES
@@ -29,7 +29,7 @@ from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Schema
 from pyraft_fast.machines._versions.view_setup import block_retyped_fields, set_up_views
 
-Job: TypeAlias = Generator[float]  # yields the seconds that it wants to wait
+type Job = Generator[float]  # yields the seconds that it wants to wait
 
 
 class PreparedSwitch(Protocol):

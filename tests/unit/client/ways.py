@@ -5,14 +5,12 @@ import contextlib
 import os
 import threading
 from collections.abc import Coroutine, Iterator
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 from unittest import mock
 
 from pyraft_fast import Node
 from pyraft_fast._server.shared_node import rendezvous
 from pyraft_fast.client import AsyncClient, Client
-
-T = TypeVar("T")
 
 
 class Coroutines:
@@ -32,7 +30,7 @@ class Coroutines:
             self._end()
             raise
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(120)
 
     def command(self, name: str, *words: Any, timeout: float | None = None) -> Any:

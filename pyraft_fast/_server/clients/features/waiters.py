@@ -26,7 +26,7 @@ import contextlib
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakSet
 
 from pyraft_fast._commands.blocking import Wait
@@ -53,10 +53,10 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
+type Keys = Mapping[int, Iterable[Any]]  # by database
 # A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
 # Waiters that consume nothing are under None.
-Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
+type Queues = dict[tuple[Any] | None, dict[Waiter, None]]
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 RETRY_SECONDS: Final = 0.1  # before we retry an attempt that was refused
 NOT_DISMISSED: Final = object()
