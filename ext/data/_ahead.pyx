@@ -17,7 +17,6 @@ cdef extern from "Python.h":
     Py_ssize_t touch "Py_REFCNT"(PyObject* value)  # loads its cache line; the count is ignored
 
 cdef extern from "dict_ahead.h":
-    bint DICT_AHEAD
     bint dict_layout_check()
     enum: WARM_MAX "AHEAD_MAX"
     void dict_ahead(
@@ -221,7 +220,7 @@ def find_ahead(dict data not None, list texts not None):
 cdef bint check_layout() except -1:
     """Test the layout in dict_ahead.h by comparing its results with real lookups."""
     cdef Py_ssize_t keys = 0, hits = 0
-    if not (DICT_AHEAD and dict_layout_check()):
+    if not dict_layout_check():
         return False
     for size in (5, 150, 400):  # indices of one and of two bytes
         texts = {f"key {number}": object() for number in range(size)}

@@ -54,7 +54,6 @@ cdef class Ranks:
     cdef Py_ssize_t runs_capacity
     cdef Py_ssize_t size
     cdef list keys  # for each run the byte texts of its members
-    cdef bint busy  # guards against a finalizer that changes the list during a change
 
     def __cinit__(self, items=(), /):
         self.keys = []
@@ -72,63 +71,46 @@ cdef class Ranks:
         """Insert an entry after any equal ones."""
         cdef Spot spot
         key = byte_text(member)
-        begin_change(self, score)
-        try:
-            insert(self, key, score, &spot)
-        finally:
-            self.busy = False
+        valid(score)
+        insert(self, key, score, &spot)
 
     def remove(self, member, double score, /):
         """Remove an entry. Raises ValueError if it is missing."""
         cdef Spot spot
         key = byte_text(member)
-        begin_change(self, score)
-        try:
-            seek(self, key, score, &spot)
-            cut(self, spot, 1)
-        finally:
-            self.busy = False
+        valid(score)
+        seek(self, key, score, &spot)
+        cut(self, spot, 1)
 
     def move(self, member, double old, double score, /):
         """Change an entry's score. Raises ValueError if it is missing."""
         key = byte_text(member)
         valid(old)
-        begin_change(self, score)
-        try:
-            shift(self, key, old, score)
-        finally:
-            self.busy = False
+        valid(score)
+        shift(self, key, old, score)
 
     def pop_at(self, Py_ssize_t place, /):
         """Remove and return (member, score) at `place`; -1 is the highest. IndexError if none."""
         cdef Spot spot
-        begin_change(self, 0)
-        try:
-            spot = spot_of(self, inside(self, place))
-            pair = pair_at(self, spot)
-            cut(self, spot, 1)
-        finally:
-            self.busy = False
+        spot = spot_of(self, inside(self, place))
+        pair = pair_at(self, spot)
+        cut(self, spot, 1)
         return pair
 
     def delete(self, Py_ssize_t start, Py_ssize_t stop, /):
         """Remove the places `start` <= i < `stop`; returns how many."""
         cdef Spot first, last
         cdef Py_ssize_t count
-        begin_change(self, 0)
-        try:
-            PySlice_AdjustIndices(self.size, &start, &stop, 1)
-            count = max(stop - start, 0)
-            removed = <object>count  # allocate before the change, since this may fail
-            if not count:
-                return removed
-            first, last = spot_of(self, start), spot_of(self, stop - 1)
-            if first.run == last.run:
-                cut(self, first, count)
-            else:
-                splice(self, first, last, count)
-        finally:
-            self.busy = False
+        PySlice_AdjustIndices(self.size, &start, &stop, 1)
+        count = max(stop - start, 0)
+        removed = <object>count  # allocate before the change, since this may fail
+        if not count:
+            return removed
+        first, last = spot_of(self, start), spot_of(self, stop - 1)
+        if first.run == last.run:
+            cut(self, first, count)
+        else:
+            splice(self, first, last, count)
         return removed
 
     def pairs(self, Py_ssize_t start, Py_ssize_t stop, bint backwards=False, /):
@@ -172,12 +154,8 @@ cdef class Ranks:
         """Return a copy."""
         cdef Ranks twin = Ranks()
         cdef Py_ssize_t at
-        begin_change(self, 0)
-        try:
-            for at in range(self.runs_count):
-                add_run(twin, list(self.keys[at]), &self.runs[at])
-        finally:
-            self.busy = False
+        for at in range(self.runs_count):
+            add_run(twin, list(self.keys[at]), &self.runs[at])
         return twin
 
     def __len__(self):

@@ -1,14 +1,6 @@
 # Inserting and removing entries, and splitting and joining runs. Included by _ranks.pyx.
 
 
-cdef int begin_change(Ranks ranks, double score) except -1:
-    valid(score)
-    if ranks.busy:
-        raise RuntimeError("the list is being changed")
-    ranks.busy = True
-    return 0
-
-
 cdef int fill(Ranks ranks, list entries) except -1:
     """Fill an empty list from sorted (score, byte text) pairs."""
     cdef Py_ssize_t start, count

@@ -79,7 +79,7 @@ def new_object(cls, dict fields not None, /):
 def new_object_with(cls, dict fields not None, /):
     """An instance that takes over a dict as its `__dict__`. Its class has no built-in base."""
     made = PyType_GenericAlloc(<PyTypeObject *>cls, 0)
-    # In Python 3.13, `PyObject_GenericSetDict` leaves the instance's inline values in charge.
+    # `PyObject_GenericSetDict` may leave the instance's inline values in charge.
     PyObject_GenericSetAttr(made, "__dict__", fields)
     return made
 

@@ -34,15 +34,8 @@ cdef extern from "Python.h":
 cdef extern from *:
     """
     #define is_descriptor(one) (Py_TYPE(one)->tp_descr_get != NULL)
-    /* A number that no other dict has had, and that changes with the contents. 0 if unknown. */
-    #if PY_VERSION_HEX < 0x030C0000
-    #define version_of(dict) (((PyDictObject *) (dict))->ma_version_tag)
-    #else
-    #define version_of(dict) 0
-    #endif
     """
     bint is_descriptor(PyObject *)
-    uint64_t version_of(PyObject *)
 
 cdef enum:
     FIELD  # an attribute is still the same object
@@ -69,8 +62,6 @@ cdef struct Step:  # of a `Plan`
     PyObject *watched
     Py_ssize_t position  # of a field in its owner's `__dict__`, or -1
     PyObject *name  # the very object that is its key there
-    PyObject **place  # of that dict in the owner; it never moves if dicts have versions
-    uint64_t version  # of that dict when the field was last compared, or 0
 
 cdef struct Comparison:
     PyObject *parts
@@ -125,14 +116,12 @@ cdef inline PyObject *attributes_of(PyObject *owner) noexcept:
 
 
 cdef check_attribute_dicts():
-    """We must find an object's dict, and its version must change with it, if it has one."""
+    """We must find an object's dict."""
     sample = type("Sample", (), {})()
     sample.field = 1
     cdef PyObject *found = attributes_of(<PyObject *>sample)
     attributes = vars(sample)
-    cdef uint64_t version = version_of(<PyObject *>attributes)
-    sample.field = 2
-    if found != <PyObject *>attributes or (version and version_of(found) == version):
+    if found != <PyObject *>attributes:
         raise ImportError("pyraft-fast cannot watch attributes; use a supported CPython")
 
 
@@ -140,7 +129,7 @@ check_attribute_dicts()
 
 
 cdef bint is_among_parts(PyObject *attributes, Probe *probe) noexcept:
-    """Whether an object's dict is one of its parts. Python 3.13 lists only the values in it."""
+    """Whether an object's dict is one of its parts. Python may list only the values in it."""
     if probe.kind == PARTS:
         for part in <list>probe.expected:
             if <PyObject *>part == attributes:
@@ -277,7 +266,7 @@ cdef class Plan:
         for at in range(watched.size):
             probe = &watched.probes[at]
             if probe.indexes & indexes:
-                self.steps[self.size] = Step(probe, <PyObject *>watched, -1, NULL, NULL, 0)
+                self.steps[self.size] = Step(probe, <PyObject *>watched, -1, NULL)
                 if probe.kind == FIELD:
                     locate(&self.steps[self.size], watched.kept)
                 self.size += 1
@@ -288,8 +277,6 @@ cdef class Plan:
         cdef Py_ssize_t at
         for at in range(self.size):
             step = &self.steps[at]
-            if step.version and step.place[0] != NULL and version_of(step.place[0]) == step.version:
-                continue
             if step.position >= 0 and is_in_position(step):
                 continue
             if not (<Watched>step.watched).is_dropped and differs(step.probe):
@@ -320,15 +307,10 @@ cdef inline bint is_in_position(Step *step) noexcept:
     cdef PyObject *name
     cdef PyObject *field
     cdef Py_ssize_t position = step.position
-    cdef PyObject **place = _PyObject_GetDictPtr(step.probe.owner)
-    if place == NULL or place[0] == NULL:
+    cdef PyObject *attributes = attributes_of(step.probe.owner)
+    if attributes == NULL or not PyDict_Next(<object>attributes, &position, &name, &field):
         return False
-    if not PyDict_Next(<object>place[0], &position, &name, &field):
-        return False
-    if name != step.name or field != step.probe.expected:
-        return False
-    step.place, step.version = place, version_of(place[0])
-    return True
+    return name == step.name and field == step.probe.expected
 
 
 @cython.final

@@ -1,7 +1,7 @@
 /* How much of this process's memory is in use, and how to return the rest to the system.
  *
  * CPython keeps small objects in arenas of 1 MB, cut into pools of 16 KB, each with blocks of one
- * size (Objects/obmalloc.c, the same from 3.10 to 3.15). An arena goes back to the system only when
+ * size (Objects/obmalloc.c). An arena goes back to the system only when
  * it is completely free, so a process that has deleted a third of its keys at random holds as much
  * as before. We note each new arena and sample its pools to see how many blocks are in use. Arenas
  * created before `arenas_watch` are not counted.

@@ -6,8 +6,7 @@ cdef extern from "Python.h":
     void PyObject_GC_UnTrack(void* container)
 
 cdef enum:
-    # Up to Python 3.13, a dict that gains a list becomes a young object again. Collections of those
-    # are frequent, and must not meet a large one.
+    # Larger dicts stay in the collector's sight.
     HIDDEN_DICT_ENTRIES_MAX = 64
 
 

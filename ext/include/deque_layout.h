@@ -1,7 +1,7 @@
 /* Read-only access to a CPython deque, which is a doubly linked list of 64-element blocks.
  *
  * Following the blocks reaches the middle of a long deque quickly, and lets us read elements
- * without writing to their reference counts. CPython 3.10 to 3.15 use the layout below
+ * without writing to their reference counts. CPython 3.15 uses the layout below
  * (Modules/_collectionsmodule.c). `deque_matches`, and `check_deques` in _elements_lists.pxi,
  * test that at import. */
 #ifndef PYRAFT_FAST_DEQUE_LAYOUT_H

@@ -4,17 +4,11 @@
  * and the value. `dict_ahead` does each step for all keys before it starts the next. Its
  * branches are predictable, so the processor can work on one key while it waits for another.
  *
- * Nothing is found on CPython 3.10, or unless `dict_layout_check` has passed. */
+ * Nothing is found unless `dict_layout_check` has passed. */
 #ifndef PYRAFT_FAST_DICT_AHEAD_H
 #define PYRAFT_FAST_DICT_AHEAD_H
 
 #include "dict_layout.h"
-
-#if PRIVATE_LAYOUTS && PY_VERSION_HEX >= 0x030B0000
-#define DICT_AHEAD 1
-#else
-#define DICT_AHEAD 0
-#endif
 
 #define AHEAD_MAX 16        /* keys at a time; more would be evicted from L1 before use */
 #define AHEAD_PROBES 3      /* slots tried for a key */
@@ -23,7 +17,7 @@
 #define AHEAD_TEXT 111      /* the last byte of a text of 64 characters */
 #define AHEAD_POOL 16384    /* the allocator's pool size; freeing reads the pool's header */
 
-#if DICT_AHEAD
+#if PRIVATE_LAYOUTS
 
 static inline Py_ssize_t ahead_read(const dict_table *table, int log2_width, size_t slot) {
     if (log2_width == 2) return ((const int32_t *) table->index)[slot];

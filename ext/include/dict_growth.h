@@ -42,14 +42,6 @@ typedef struct {
 #define GROWTH_CLEARED 64       /* bytes of the index that are cleared in the time of one position */
 #define GROWTH_ABREAST 16       /* keys whose hashes are fetched together */
 
-#if PY_VERSION_HEX >= 0x030D0000
-#define growth_calloc PyMem_Calloc
-#define growth_free PyMem_Free
-#else
-#define growth_calloc PyObject_Calloc
-#define growth_free PyObject_Free
-#endif
-
 /* Test the layout, including the four-byte slots of the tables that are built here. */
 static int dict_growth_check(void) {
     dict_layout_holds = dict_layout_check() && dict_sample_matches((1 << GROWTH_WIDE_LOG2) / 3 + 1, 0);
@@ -67,16 +59,6 @@ static int dict_swap(PyObject *one, PyObject *other) {
     first->ma_used = second->ma_used, second->ma_used = used;
     first->ma_values = second->ma_values, second->ma_values = values;
     return 1;
-}
-
-static inline int growth_log2(const dict_table *table) {
-#if PY_VERSION_HEX >= 0x030B0000
-    return table->log2_size;
-#else
-    int log2 = 0;
-    while ((Py_ssize_t) 1 << log2 < table->size) log2++;
-    return log2;
-#endif
 }
 
 static inline PyObject **growth_entries(const dict_table *table) {
@@ -114,7 +96,7 @@ static inline void growth_replace(dict_table *table, Py_hash_t hash, Py_ssize_t 
 }
 
 static void dict_growth_end(dict_growth *growth) {
-    if (growth->table) growth_free(growth->table);
+    if (growth->table) PyMem_Free(growth->table);
     memset(growth, 0, sizeof *growth);
 }
 
@@ -127,7 +109,7 @@ static inline int dict_growth_is_due(PyObject *dict, Py_ssize_t positions_min) {
     const dict_table *table = dict_table_of(dict);
     int log2;
     if (!dict_is_whole(dict) || table->nentries < positions_min || table->usable <= 0) return 0;
-    log2 = growth_log2(table);
+    log2 = table->log2_size;
     return log2 < GROWTH_LOG2_MAX && table->usable <= growth_capacity(log2) / 32 + 2;
 }
 
@@ -136,7 +118,7 @@ static inline int dict_growth_is_due(PyObject *dict, Py_ssize_t positions_min) {
 static int growth_next_log2(PyObject *dict) {
     const dict_table *from = dict_table_of(dict);
     Py_ssize_t keys_max = PyDict_GET_SIZE(dict) + from->usable;
-    int log2 = growth_log2(from) - 1;
+    int log2 = from->log2_size - 1;
     while (log2 < GROWTH_LOG2_MIN || keys_max > growth_capacity(log2) / 10 * 9) log2++;
     return log2;
 }
@@ -149,19 +131,15 @@ static void growth_begin(dict_growth *growth, PyObject *dict) {
         + (size_t) growth_capacity(log2) * words * sizeof(void *);
     /* Zeros, or else a stamp in reused memory could pass for a valid one. Large tables get fresh
      * pages, so this costs them nothing. */
-    dict_table *table = growth_calloc(1, bytes);
+    dict_table *table = PyMem_Calloc(1, bytes);
     if (!table) return; /* CPython will report it when the dict is full */
 
     *table = *from;
     table->refcnt = 1;
     table->nentries = 0;
-#if PY_VERSION_HEX >= 0x030B0000
     table->log2_size = (uint8_t) log2;
     table->log2_index_bytes = (uint8_t) (log2 + dict_slot_bytes(size) / 2);
     table->version = 0;
-#else
-    table->size = (Py_ssize_t) size;
-#endif
     growth->table = table;
     growth->bytes = bytes;
     growth->first_gaps = from->nentries - PyDict_GET_SIZE(dict);
@@ -216,12 +194,9 @@ static void growth_finish(dict_growth *growth, PyObject *dict) {
         entry[words - 1] = source[words - 1];
     }
 
-#if PY_VERSION_HEX < 0x030B0000
-    table->lookup = from->lookup; /* it changes with removed keys and non-str keys */
-#endif
-    table->usable = growth_capacity(growth_log2(table)) - table->nentries;
+    table->usable = growth_capacity(table->log2_size) - table->nentries;
     ((PyDictObject *) dict)->ma_keys = (PyDictKeysObject *) table;
-    growth_free(from); /* the new table has taken over its references */
+    PyMem_Free(from); /* the new table has taken over its references */
     memset(growth, 0, sizeof *growth);
 }
 

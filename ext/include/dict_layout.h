@@ -1,7 +1,7 @@
 /* Read-only access to the entries of a CPython dict, which are in insertion order, with gaps.
  *
  * An entry keeps its position until the dict is resized. `PyDict_Next` gives the same positions,
- * but it scans every gap and cannot say how many positions there are. CPython 3.10 to 3.15 use
+ * but it scans every gap and cannot say how many positions there are. CPython 3.15 uses
  * the layout below (Objects/dictobject.c, pycore_dict.h). Each module calls `dict_layout_check`
  * at import. Unless that passes, these functions fall back to `PyDict_Next`. */
 #ifndef PYRAFT_FAST_DICT_LAYOUT_H
@@ -17,15 +17,10 @@ static int dict_layout_holds;
 
 typedef struct {
     Py_ssize_t refcnt;
-#if PY_VERSION_HEX >= 0x030B0000
     uint8_t log2_size;
     uint8_t log2_index_bytes;
     uint8_t kind; /* 0: entries of hash, key, value; 1: all keys are str, entries of key, value */
     uint32_t version;
-#else
-    Py_ssize_t size; /* entries of hash, key, value */
-    void *lookup;
-#endif
     Py_ssize_t usable;
     Py_ssize_t nentries;
     char index[]; /* integers as wide as needed; the entries follow */
@@ -41,19 +36,11 @@ static inline int dict_is_whole(PyObject *dict) {
 }
 
 static inline int dict_entry_words(const dict_table *table) {
-#if PY_VERSION_HEX >= 0x030B0000
     return table->kind == 1 ? 2 : 3;
-#else
-    return 3;
-#endif
 }
 
 static inline size_t dict_slots(const dict_table *table) {
-#if PY_VERSION_HEX >= 0x030B0000
     return (size_t) 1 << (table->log2_size & 63);
-#else
-    return (size_t) table->size;
-#endif
 }
 
 static inline size_t dict_slot_bytes(size_t slots) {
@@ -61,11 +48,7 @@ static inline size_t dict_slot_bytes(size_t slots) {
 }
 
 static inline size_t dict_index_bytes(const dict_table *table) {
-#if PY_VERSION_HEX >= 0x030B0000
     return (size_t) 1 << (table->log2_index_bytes & 63);
-#else
-    return dict_slots(table) * dict_slot_bytes(dict_slots(table));
-#endif
 }
 
 /* The key at a place; its value follows. */

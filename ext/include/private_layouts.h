@@ -10,8 +10,7 @@
 #include <Python.h>
 #include <stdlib.h>
 
-#if defined(__GNUC__) && !defined(Py_GIL_DISABLED) \
-    && PY_VERSION_HEX >= 0x030A0000 && PY_VERSION_HEX < 0x03100000
+#if defined(__GNUC__) && !defined(Py_GIL_DISABLED) && PY_VERSION_HEX < 0x03100000
 #define PRIVATE_LAYOUTS 1
 #else
 #define PRIVATE_LAYOUTS 0
@@ -21,10 +20,9 @@ static inline int private_layouts_allowed(void) {
     return PRIVATE_LAYOUTS && getenv("PYRAFT_FAST_PLAIN") == NULL;
 }
 
-/* Whether this interpreter has arenas of 2 MB for huge pages, which is a build option from 3.15 on.
+/* Whether this interpreter has arenas of 2 MB for huge pages, which is a build option.
  * We ask at run time, because a wheel may have been built for an interpreter without that option. */
 static inline int may_have_huge_arenas(void) {
-#if PY_VERSION_HEX >= 0x030F0000
     PyObject *sysconfig = PyImport_ImportModule("sysconfig"), *option = NULL;
     int may_have;
     if (sysconfig != NULL)
@@ -34,9 +32,6 @@ static inline int may_have_huge_arenas(void) {
     Py_XDECREF(sysconfig);
     PyErr_Clear();
     return may_have;
-#else
-    return 0;
-#endif
 }
 
 /* The bytes that an object says it has allocated beyond its own struct, or -1. */

@@ -190,8 +190,7 @@ cdef u64 digest_sequence(object items, Py_ssize_t size, int tag, int depth) exce
 cdef inline object element_at(object items, Py_ssize_t at):
     """Return a strong reference to an element of a list or tuple, which may change meanwhile.
 
-    Walking a deque or set allocates an iterator. Up to Python 3.11 that can trigger a garbage
-    collection, which can run arbitrary code.
+    Digesting an element may run Python code, and with it a garbage collection and its finalizers.
     """
     if at >= PySequence_Fast_GET_SIZE(items):
         raise RuntimeError("a list changed while it was looked at")
@@ -361,7 +360,7 @@ cdef u64 safe_digest(object value, int depth=0) noexcept:
         return digest_type_name(value)
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def digest(value, /):
     """A 64-bit digest that is the same in every process. Never raises or changes the value."""
     return safe_digest(value)

@@ -23,7 +23,7 @@ cdef bint is_enum(object value) except -1:
     return scalar == value._value_ and category(scalar) == SCALAR
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def enum_value(value, /):
     """The stored value of a member of a str or int enum, or None for anything else."""
     return scalar_of(value) if is_enum(value) else None

@@ -141,7 +141,7 @@ cdef class OutcomeHandler:
         """Run the handler."""
         cdef Outcome outcome = self.outcome
         cdef bint has_failed = True
-        cdef depth_t depth = depth_reset()  # so that all nodes hit the recursion limit alike
+        cdef int depth = depth_reset()  # so that all nodes hit the recursion limit alike
         outcome.is_open, outcome.word, outcome.subject = True, self.start, None
         if self.kind != RUNS_MACHINE:  # that has run already, at the moment that it reserved
             self.moments.advance()

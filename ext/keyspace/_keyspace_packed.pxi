@@ -46,14 +46,14 @@ def pack_as(kind, int code, /):
         _entry.load_packed(code, kind is dict)
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def know_long(kind, /):
     """Register the type for long lists, whose middle is packed."""
     global _long_kind
     _long_kind = kind
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def packed_list(list items not None, /):
     """Pack a block of a long list.
 
@@ -92,7 +92,7 @@ cdef inline bint never_packs(PyObject* value) noexcept:
 cdef object unpack(object packed, bint keeps_raw=False):
     """Unpack a value into a new object. With `keeps_raw`, a hash or list may get raw texts."""
     cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_DEQUE)
-    # Our argument may be borrowed from the keyspace. Up to Python 3.11, an allocation can start the
+    # Our argument may be borrowed from the keyspace. Building a value such as a UUID can start the
     # garbage collector, whose finalizers let other code replace the key and free these bytes.
     kept = packed
     # The second argument is the depth at which texts may stay raw; 1 means the direct elements.

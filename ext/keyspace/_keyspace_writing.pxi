@@ -678,7 +678,7 @@ cpdef bint storable(value) except -1:
     return kind == SCALAR or (kind == CONTAINER and StoredContainers().can_store(value, 0, True))
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def storable_with_enums(value, /, bint surveys=True):
     """Like `storable`, but for a handler: it allows tagged scalars, and members of enums.
 

@@ -123,7 +123,7 @@ cdef class Output:
         return 0
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def encode_elements(elements, /):
     """Encode each str as an RDB string and each float as a binary double, back to back."""
     cdef Output out = Output()
@@ -150,7 +150,7 @@ cdef inline bint has_same_fields(tuple entry, tuple first) except -1:
     return True
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def encode_stream_node(list entries not None, /):
     """Encode a block of stream entries: its first id, then its listpack (see `_rdb.streams`).
 

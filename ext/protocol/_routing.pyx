@@ -83,7 +83,7 @@ cdef inline int digit_of(object word) noexcept:
     return -1
 
 
-@cython.binding(True)  # otherwise Python 3.13 reports a different signature
+@cython.binding(True)  # otherwise Python reports a different signature
 def slot_of(key, /):
     """Return the slot of a key."""
     return slot_of_key(key)

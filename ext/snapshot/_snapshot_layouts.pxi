@@ -133,7 +133,7 @@ cdef struct DequeWalk:
     void* context
     Py_ssize_t to_skip
 
-cdef Py_ssize_t deque_extras = 0  # from Python 3.12 on, a deque shows its type before its elements
+cdef Py_ssize_t deque_extras = 0  # a deque shows its type before its elements
 
 
 cdef int visit_deque(PyObject* items, Visitor visit, void* context) except -1:

@@ -32,7 +32,7 @@ async def within[T](seconds: float, work: Awaitable[T], otherwise: str) -> T:
     """Await `work`, or raise a TimeoutError whose message begins with `otherwise`."""
     try:
         return await asyncio.wait_for(work, seconds)
-    except TimeoutError:  # a separate class before Python 3.11
+    except TimeoutError:
         raise TimeoutError(f"{otherwise} within {seconds:.3g} s") from None
 
 

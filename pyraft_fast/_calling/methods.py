@@ -11,6 +11,7 @@ A proxy only encodes the arguments. Its node or client supplies `ask`, the funct
 A call is under way as soon as it is made, even if nobody awaits it.
 """
 
+import inspect
 import os
 import sys
 import threading
@@ -22,7 +23,6 @@ from typing import Any
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling import blocked_threads
 from pyraft_fast._commands.machine_call import PROGRAM, machine_call, with_words
-from pyraft_fast._runtime.asyncio_internals import mark_coroutine_function
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class
@@ -129,7 +129,7 @@ def _make_method(
     call.__name__ = method.function.__name__
     call.__doc__ = method.function.__doc__
     call.__signature__ = method.signature  # type: ignore[attr-defined]
-    mark_coroutine_function(call)  # so that frameworks await its result
+    inspect.markcoroutinefunction(call)  # so that frameworks await its result
     return call
 
 

@@ -167,7 +167,8 @@ def add_command_hash(wrapped: list[Any]) -> None:
     try:
         # `packb` need not decode raw texts, but a machine's call may hold types that it refuses.
         packed = pack_words(command) if "." in command[0] else packb(command)
-    except CommandError, TypeError, ValueError, RecursionError:  # the log will refuse it too
+    except (CommandError, TypeError, ValueError, RecursionError):  # fmt: skip
+        # The log will refuse it too.
         return
     wrapped[_NUMBER_AT] = f"{number}:{zlib.crc32(packed) or 1}"
 

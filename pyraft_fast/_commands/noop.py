@@ -17,7 +17,7 @@ Own = Callable[..., Any]  # a user's handler, which takes words or has a signatu
 
 # An answer for a built-in write whose only effect is on this node's clients. It tells the node to
 # run the write's own handler, once, at the point where a no-op would have been answered.
-RUN_HERE: Final = object()
+RUN_HERE: Final = sentinel("RUN_HERE")
 
 
 def idle[HandlerT: Own](answer: Own) -> Callable[[HandlerT], HandlerT]:

@@ -8,7 +8,6 @@ Programs of earlier releases may do that in a machine's command too. One that fa
 loop has changed nothing, so `CommandRun` runs it again with the loop, and warns.
 """
 
-import sys
 import threading
 from asyncio import current_task
 from collections.abc import Callable
@@ -24,8 +23,8 @@ from pyraft_fast._runtime.asyncio_internals import (
 _hidden_tasks: Final[dict[int, Any]] = {}  # by the id of their loop, which runs in one thread
 
 
-def _set_loop_and_task(loop: Any) -> None:
-    """From Python 3.14 on, a thread has one current task, and no other can run while it is set."""
+def set_loop(loop: Any) -> None:
+    """Set the running loop. The thread's current task goes with it, or no other could run."""
     running = loop_or_none()
     if running is not None and (task := current_task(running)) is not None:
         leave_task(running, task)
@@ -34,9 +33,6 @@ def _set_loop_and_task(loop: Any) -> None:
     task = _hidden_tasks.pop(id(loop), None)
     if task is not None:
         enter_task(loop, task)
-
-
-set_loop: Final = _set_loop_and_task if sys.version_info >= (3, 14) else set_running_loop
 
 
 def with_loop[T](loop: Any, function: Callable[..., T], *arguments: Any) -> T:

@@ -3,7 +3,7 @@
 `boot.py MODULE ARGUMENT...` runs MODULE like `python -m`, with three differences:
 
 - The current folder and relative paths are not searched, so a `socket.py` next to the user's
-  program cannot shadow the standard library. Python has `-P` for this only from 3.11 on.
+  program cannot shadow the standard library.
 - The package is the one that contains this file, however the parent imported it. The folder around
   it is not searched for anything else.
 - The parent's search path comes last, so it can add modules but not replace any.

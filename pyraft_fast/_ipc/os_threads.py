@@ -120,7 +120,7 @@ def join_thread(thread: threading.Thread) -> None:
 
 
 def wait_for_thread(thread: threading.Thread, seconds: float | None = None) -> None:
-    """Like `Thread.join`, which from Python 3.13 on fails for a greenlet of another real thread."""
+    """Like `Thread.join`, which fails for a greenlet of another real thread."""
     if not has_greenlets():
         thread.join(seconds)
         return

@@ -1,9 +1,7 @@
 """The deadlines of a database's keys, by key and in the order in which they pass."""
 
 from collections.abc import Callable
-from typing import Any, final
-
-from typing_extensions import disjoint_base
+from typing import Any, disjoint_base, final
 
 @disjoint_base
 class DeadlineTable:

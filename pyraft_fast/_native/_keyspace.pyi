@@ -1,9 +1,7 @@
 """What a handler changed, in 64 bits: the keyspace that notes touched keys, and value digests."""
 
 from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, Sequence, ValuesView
-from typing import Any, Final, final
-
-from typing_extensions import disjoint_base
+from typing import Any, Final, disjoint_base, final
 
 from pyraft_fast._native._deadlines import DeadlineTable
 from pyraft_fast._native._entry import Packed

@@ -3,9 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Callable, Iterable
-from typing import Any, final
-
-from typing_extensions import disjoint_base
+from typing import Any, disjoint_base, final
 
 from pyraft_fast._native._wire import FrameReader
 

@@ -1,9 +1,7 @@
 """RESP: bytes to commands and replies, values to bytes."""
 
 from collections.abc import Iterable
-from typing import Any, NoReturn, Self, final
-
-from typing_extensions import disjoint_base
+from typing import Any, NoReturn, Self, disjoint_base, final
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 

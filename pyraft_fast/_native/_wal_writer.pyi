@@ -1,6 +1,6 @@
 """The WAL writer: a native thread that writes the log while the interpreter does other work."""
 
-from typing_extensions import disjoint_base
+from typing import disjoint_base
 
 def passes_cache(fd: int, /) -> bool: ...
 

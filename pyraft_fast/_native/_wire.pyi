@@ -2,9 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
-from typing import Any, Final, final
-
-from typing_extensions import disjoint_base
+from typing import Any, Final, disjoint_base, final
 
 type _Buffer = Any
 

@@ -14,7 +14,7 @@ the disk is busy. `commit`, `reads` and the remaining fields can be used at once
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from enum import Enum
+from enum import StrEnum
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import (
@@ -29,7 +29,7 @@ from pyraft_fast._raft.membership import Membership
 DEFAULT_PRIORITY: Final = 1
 
 
-class Role(str, Enum):
+class Role(StrEnum):
     """A node's role in its term.
 
     LEARNER and JOINING exist only for display: they describe a follower that has no vote, or is not

@@ -1,9 +1,7 @@
 """The private names of asyncio that we use. If one is missing, this module fails to import."""
 
 import asyncio
-import inspect
-import sys
-from typing import Any, Final
+from typing import Final
 
 # Returns None outside a loop, where the public function would raise on each call from a thread.
 loop_or_none: Final = asyncio._get_running_loop
@@ -11,14 +9,3 @@ loop_or_none: Final = asyncio._get_running_loop
 set_running_loop: Final = asyncio._set_running_loop
 enter_task: Final = asyncio._enter_task
 leave_task: Final = asyncio._leave_task
-
-if sys.version_info < (3, 12):
-    COROUTINE_MARK: Final = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
-
-
-def mark_coroutine_function(function: Any) -> None:
-    """Mark a function as a coroutine function, so that frameworks await its result."""
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(function)
-    else:
-        function._is_coroutine = COROUTINE_MARK

@@ -37,7 +37,7 @@ DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024  # cached indexes in one database
 HASHES: Final = 1 << 32  # the number of CRC-32 values
 
-_KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
+_KEYSPACE: Final = sentinel("_KEYSPACE")  # the key under which the keyspace's own index is kept
 
 
 class ScannedDatabase(Database, Protocol):

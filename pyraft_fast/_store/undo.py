@@ -28,7 +28,7 @@ from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import ExpiringHash, RedisList, RedisSet, SortedSet
 from pyraft_fast._store.unstorable import CONTAINERS, parts
 
-_ABSENT: Final = object()
+_ABSENT: Final = sentinel("_ABSENT")
 
 
 def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:

@@ -7,7 +7,6 @@ left to hypothesis' own `from_type`.
 """
 
 import datetime as dt
-import types
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
@@ -76,7 +75,7 @@ def values_of(kind: Any, overrides: Overrides = PLAIN) -> Strategy:
         return _constrained(parts[0], parts[1:], overrides)
     if origin is Literal:
         return st.sampled_from(parts)
-    if origin in (Union, types.UnionType):
+    if origin is Union:
         return st.one_of(*(values_of(part, overrides) for part in parts))
 
     if isinstance(origin or kind, type) and issubclass(origin or kind, (list, set, frozenset)):

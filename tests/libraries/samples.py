@@ -1,7 +1,6 @@
 """Draws values of other people's pydantic models and typed dicts from a seed."""
 
 import random
-import types
 import typing
 from collections import abc
 from datetime import UTC, date, datetime
@@ -41,7 +40,7 @@ def sample(rng: random.Random, kind: Any, depth: int = 0) -> Any:
         raise ValueError("it is too deep")
     if origin is Annotated or getattr(origin, "_name", "") in ("Required", "NotRequired"):
         return sample(rng, args[0], depth)
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return sample(rng, rng.choice(args), depth)
     if isinstance(kind, TypeVar):
         return of(kind.__bound__ or Any)

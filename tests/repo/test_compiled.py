@@ -188,3 +188,16 @@ def without_seconds(text: str) -> str:
     """Return a soak's summary without its duration."""
     assert "; 0 failed" in text
     return re.sub(r"\d+ s; 0 failed", "", text)
+
+
+def test_modules_that_cython_compiles_put_their_exceptions_in_parentheses() -> None:
+    """Cython reads `except A, B:` as `except A as B:`, and so would not catch B."""
+    paths = [path.with_suffix(".py") for path in TYPED]
+    bare = [
+        f"{path}:{node.lineno}"
+        for path, node in nodes_of(paths)
+        if isinstance(node, ast.ExceptHandler)
+        and isinstance(node.type, ast.Tuple)
+        and node.type.col_offset == node.type.elts[0].col_offset
+    ]
+    assert not bare, "keep the parentheses with `# fmt: skip`"

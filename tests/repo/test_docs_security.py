@@ -44,6 +44,6 @@ def test_the_script_makes_certificates_that_are_accepted(tmp_path: Path) -> None
         server.verify_mode = ssl.CERT_REQUIRED
         server.load_cert_chain(tmp_path / f"{host}.crt", tmp_path / f"{host}.key")
         client = ssl.create_default_context(cafile=tmp_path / "ca.crt")
-        client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on
+        client.verify_flags |= ssl.VERIFY_X509_STRICT  # as in a default context
         client.load_cert_chain(tmp_path / "client.crt", tmp_path / "client.key")
         shake_hands(server, client, host)

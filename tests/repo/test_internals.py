@@ -84,8 +84,8 @@ INTERNALS = {
             "_watch.pyx": "a query compares only the values that its command still holds",
         },
     ),
-    "the version and the address of an object's dict": Internal(
-        r"ma_version_tag|_PyObject_GetDictPtr",
+    "the address of an object's dict": Internal(
+        r"_PyObject_GetDictPtr",
         at_import("check_attribute_dicts"),
         {"_watch.pyx": "`Plan`, with which queries among many held values are far quicker"},
     ),

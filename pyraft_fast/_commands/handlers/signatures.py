@@ -11,7 +11,7 @@ from dataclasses import fields, replace
 from decimal import Decimal
 from functools import partial
 from inspect import Parameter
-from types import NoneType, SimpleNamespace, UnionType
+from types import NoneType, SimpleNamespace
 from typing import Annotated, Any, Final, Union, get_args, get_origin, get_type_hints
 
 from pyraft_fast._commands.fingerprint import fingerprint
@@ -238,7 +238,7 @@ class HandlerSignature:
         except NameError as error:
             raise self._error(f"the type of {parameter.name} must be imported: {error}") from None
 
-        if get_origin(hint) in (Union, UnionType):
+        if get_origin(hint) is Union:
             choices = [choice for choice in get_args(hint) if choice is not NoneType]
             hint = choices[0] if len(choices) == 1 else hint
         if hint == Key:

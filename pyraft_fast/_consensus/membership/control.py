@@ -224,14 +224,12 @@ class Control:
         return {}
 
     async def _hand_over(self, nid: str, seconds: float) -> None:
-        async def moved() -> None:
-            while self._raft.is_leader or not self._raft.leader:
-                await self._driver.changed()
-
         self._raft.transfer(nid or None)
         self._driver.wake()
         try:
-            await asyncio.wait_for(moved(), seconds)
+            async with asyncio.timeout(seconds):
+                while self._raft.is_leader or not self._raft.leader:
+                    await self._driver.changed()
         except TimeoutError as error:
             raise TryAgain("no node took over leadership in time") from error
 
@@ -256,14 +254,11 @@ class Control:
 
     async def _wait_for_commit(self, condition: Callable[[], bool]) -> None:
         """Wait until a commit makes `condition` true. Raises Uncertain."""
-
-        async def settled() -> None:
-            while not condition():
-                if not self._raft.is_leader:
-                    raise Uncertain("the leadership moved; the change may still take effect")
-                await self._driver.changed()
-
         try:
-            await asyncio.wait_for(settled(), COMMIT_SECONDS_MAX)
+            async with asyncio.timeout(COMMIT_SECONDS_MAX):
+                while not condition():
+                    if not self._raft.is_leader:
+                        raise Uncertain("the leadership moved; the change may still take effect")
+                    await self._driver.changed()
         except TimeoutError as error:
             raise Uncertain("no majority answered; the change may still take effect") from error

@@ -17,8 +17,8 @@ def stop_with_program(
 ) -> threading.Thread:
     """Start a thread that calls `stop` when the program's last non-daemon thread ends.
 
-    Python waits for this thread, which waits for `stopped`. `atexit` would be too late: since
-    Python 3.12 it cannot start threads or fork, and a stopping node does both.
+    Python waits for this thread, which waits for `stopped`. `atexit` would be too late: it
+    cannot start threads or fork, and a stopping node does both.
     """
 
     def run() -> None:
@@ -35,6 +35,6 @@ def stop_with_program(
 def _keeps_alive(thread: threading.Thread) -> bool:
     """Whether this thread keeps the program running."""
     if thread is threading.main_thread() and getattr(threading, "_SHUTTING_DOWN", False):
-        return False  # from Python 3.13 on, gevent makes it seem alive to the end
+        return False  # gevent makes it seem alive to the end
     # Threads of this module do not count, or they would wait for themselves and each other.
     return thread.is_alive() and not thread.daemon and not thread.name.startswith(PREFIX)

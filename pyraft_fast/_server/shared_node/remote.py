@@ -264,11 +264,11 @@ class RemoteNode:
         # The first wait lets writes give their sessions back, since only idle sessions are ended.
         # The second is for the commands that end them. Without a ready owner, we skip both.
         if self.connections.why_not_ready is None:
-            with contextlib.suppress(asyncio.TimeoutError):
+            with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)
             for words in end_session_commands(self._sender.sessions.close()):
                 self.submit(words, 0, False)
-            with contextlib.suppress(asyncio.TimeoutError):  # sessions also expire on their own
+            with contextlib.suppress(TimeoutError):  # sessions also expire on their own
                 await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)
         self.use(None)
 

@@ -123,7 +123,7 @@ class LoopRun:
                 await self._call()
                 return
             except asyncio.CancelledError:  # perhaps only of a helper that the task has awaited
-                if getattr(self._running, "cancelling", lambda: True)():  # from Python 3.11 on
+                if self._running is None or self._running.cancelling():
                     raise
                 _log_failure(self.title, seconds)
             except (Exception, SystemExit) as error:

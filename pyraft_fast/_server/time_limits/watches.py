@@ -75,7 +75,6 @@ class Watch:
         """
         self.command = ""
         with self.lock:
-            # Cancelling it would make Python 3.11 hang under a debugger, profiler or coverage.
             try:  # noqa: SIM105 - it would strike while `suppress` is being created
                 raise_pending_interruption()
             except Interrupted:

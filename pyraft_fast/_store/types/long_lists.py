@@ -78,11 +78,6 @@ class LongList(RedisList):
     popleft = long_popleft
     pop = long_pop  # type: ignore[assignment]  # a parameter has no name there
 
-    if sys.version_info < (3, 11):  # there, deque has a `__bool__` that sees only the tail
-
-        def __bool__(self) -> bool:
-            return len(self) > 0
-
     def pack_last(self) -> None:
         """Pack most of the tail into blocks."""
         items = list(_iter(self))

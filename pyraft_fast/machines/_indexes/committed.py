@@ -204,7 +204,8 @@ class CommittedIndexes(DerivedView):
                 return entry_end(b"", name)
             key = integers_order(name, self._int_tuple_length) if self._int_tuple_length else None
             return entry_end(key or key_order(table.key_of(name)), name)
-        except TypeError, ValueError:  # such keys have no order but that of their text
+        except (TypeError, ValueError):  # fmt: skip
+            # Such keys have no order but that of their text.
             return entry_end(b"", name)
 
     def entries_from(self, index: Entries, name: str, part: Any) -> list[bytes]:

@@ -87,12 +87,12 @@ class FieldReader:
         self.notes.lacks_generated = self.is_unreadable = self.has_retried = False
         try:
             return self._decode(stored, self._prefers_whole)
-        except Exception, SystemExit:
+        except (Exception, SystemExit):  # fmt: skip
             self.has_retried = True
             self.is_unreadable = self.has_property  # the projection cannot evaluate properties
         try:
             return self._decode(stored, not self._prefers_whole)
-        except Exception, SystemExit:
+        except (Exception, SystemExit):  # fmt: skip
             self.is_unreadable = True
         return self._decode_each_field(stored)
 
@@ -111,7 +111,7 @@ class FieldReader:
         for name, codec in self._field_projections.items():
             try:
                 fields |= codec.lift(decode(stored), self.notes)
-            except Exception, SystemExit:
+            except (Exception, SystemExit):  # fmt: skip
                 fields[name] = ...
         return fields or ...  # empty if the values are not records with stored field names
 

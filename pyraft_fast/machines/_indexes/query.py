@@ -333,7 +333,7 @@ class Query:
         if after:
             try:
                 self._start_after(read_cursor(after), reverse)
-            except TypeError, ValueError, ArithmeticError, RecursionError:
+            except (TypeError, ValueError, ArithmeticError, RecursionError):  # fmt: skip
                 raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
 
         scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)

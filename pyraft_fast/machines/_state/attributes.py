@@ -31,7 +31,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 logger = get_logger(__name__)
 
 PLAIN_TYPES: Final = (int, float, str, bool, type(None))  # for a field that begins as None
-MISSING: Final = object()
+MISSING: Final = sentinel("MISSING")
 
 
 class ImplicitField:

@@ -105,7 +105,7 @@ class KeyedView(StoreView):
             return str.__str__(key)
         try:
             return self.name_of(kind(key)) if kind(key) == key else None  # as 1.0 and True equal 1
-        except TypeError, ValueError, OverflowError:
+        except (TypeError, ValueError, OverflowError):  # fmt: skip
             return None
 
     def _is_plain_tuple(self, key: Any) -> bool:
@@ -130,7 +130,7 @@ class KeyedView(StoreView):
     def _warn_changed_key(self, key: Any, name: str) -> None:
         try:
             back = self.key_of(name)
-        except msgspec.DecodeError, TypeError:
+        except (msgspec.DecodeError, TypeError):  # fmt: skip
             return  # `check_new_key` refuses it
         if back != key:
             self.may_change_keys = False  # one warning is enough

@@ -22,7 +22,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
 
-GONE: Final = object()  # stands for a missing item, since None is a valid value
+GONE: Final = sentinel("GONE")  # stands for a missing item, since None is a valid value
 
 
 class StoreView(EncodedStore):

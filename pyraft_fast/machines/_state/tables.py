@@ -31,7 +31,7 @@ from pyraft_fast.machines._values.growth import warn_if_long
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.machines._values.value_type import ValueType
 
-NOT_GIVEN: Final = object()  # in place of an argument that was not given
+NOT_GIVEN: Final = sentinel("NOT_GIVEN")  # in place of an argument that was not given
 EXPIRY_SECONDS_MAX: Final = 10**15  # deadlines are signed 64-bit milliseconds
 
 

@@ -8,7 +8,6 @@ Each object in the metadata is called a *marker* here. Those that none of msgspe
 and pydantic understands are ignored.
 """
 
-import types
 import typing
 from collections import abc
 from collections.abc import Callable, Iterable, Iterator
@@ -171,7 +170,7 @@ def _classes(hint: Any) -> Any:
     origin = get_origin(hint) or hint
     if origin is Annotated:
         return _classes(get_args(hint)[0])
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return tuple(map(_classes, get_args(hint)))
     if origin is typing.Literal:
         return tuple(map(type, get_args(hint)))

@@ -30,7 +30,7 @@ from pyraft_fast.machines._values.undeclared_attributes import undeclared_attrib
 
 ATOMS: Final = frozenset({str, int, float, bool, bytes, Decimal, UUID, type(None)})
 SEQUENCES: Final = (list, tuple, deque)
-ABSENT: Final = object()
+ABSENT: Final = sentinel("ABSENT")
 
 # The class and the name of the innermost field around a value, if there is one.
 type Owner = tuple[type, str] | None

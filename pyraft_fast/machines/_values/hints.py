@@ -1,13 +1,10 @@
 """Resolves annotations: quoted names, aliases, type variables, and qualifiers such as `Final`.
 
-Versions of Python differ in how much of this they do. 3.11 resolves the name in `list["Comment"]`,
-and 3.10 leaves it as text. The type decides the stored bytes, and all nodes must agree on those. So
-`resolve` gives the same result on every version.
+The type decides the stored bytes, so `resolve` must give the same result in every release.
 """
 
 import sys
 import types
-import typing
 from collections import ChainMap
 from collections.abc import Iterator
 from typing import (
@@ -18,6 +15,7 @@ from typing import (
     Literal,
     NamedTuple,
     TypeVar,
+    Union,
     get_args,
     get_origin,
     get_type_hints,
@@ -27,7 +25,6 @@ from pyraft_fast.machines._values.times import real_class
 
 # The classes, functions and aliases in whose modules a name is looked up, nearest first.
 type Scope = tuple[Any, ...]
-UNIONS: Final = (typing.Union, types.UnionType)
 QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
 COMPARED_DEPTH_MAX: Final = 24  # two aliases that contain themselves could be compared forever
 
@@ -101,7 +98,7 @@ def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
     if variables and all(isinstance(variable, TypeVar) for variable in variables):
         given = dict(zip(variables, args, strict=False))
         for variable in variables[len(args) :]:
-            if getattr(variable, "has_default", bool)():  # `bool()` is False, for older Pythons
+            if variable.has_default():
                 given[variable] = _substitute(variable.__default__, given)
         value = _substitute(value, given)
     else:  # only Python knows how to spread the arguments over a `*Ts`
@@ -155,12 +152,12 @@ def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
     args, other_args = get_args(one.hint), get_args(other.hint)
     if origin in (None, Literal) or len(args) != len(other_args) or depth == COMPARED_DEPTH_MAX:
         return False
-    if origin is not other_origin and not (origin in UNIONS and other_origin in UNIONS):
+    if origin is not other_origin:
         return False
 
     # Release 0.8 could not see through the quotes in `int | "Order"`, and so stored each value with
     # a tag, unlike for `int | Order`. We must keep both formats.
-    if origin in UNIONS and [*map(_is_quoted, args)] != [*map(_is_quoted, other_args)]:
+    if origin is Union and [*map(_is_quoted, args)] != [*map(_is_quoted, other_args)]:
         return False
     if origin is Annotated:
         if repr(args[1:]) != repr(other_args[1:]):  # a `Field` equals only itself

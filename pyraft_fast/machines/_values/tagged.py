@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import LEGACY_TRY_STORE, TRY_STORE, Purpose
 
 # A union inside a union is tagged with the name of its Python type, which 3.14 has changed from
-# "UnionType" to "Union". Release 0.8 may have stored either, so we read both.
+# "UnionType" to "Union". Stored data may have either, so we read both.
 UNION: Final = "Union"
 UNION_BEFORE_3_14: Final = "UnionType"
 
@@ -42,15 +42,9 @@ class Tagged(Choice):
 
     `members` has the codec of each pair. With `is_optional`, None has no tag, and its codec comes
     last.
-
-    `sent_as` maps each stored tag to the one for arguments and answers. They differ for an inner
-    union: all nodes store "Union", but before Python 3.14 we send "UnionType", as a peer with
-    release 0.8 expects there.
     """
 
-    def __init__(
-        self, alternatives: dict[str, Codec], is_optional: bool, sent_as: dict[str, str]
-    ) -> None:
+    def __init__(self, alternatives: dict[str, Codec], is_optional: bool) -> None:
         # `Choice` would refuse our pairs, which all look alike. So we set `members` ourselves.
         super().__init__([], {})
         self.alternatives = alternatives
@@ -63,7 +57,6 @@ class Tagged(Choice):
         # The schema takes the names of the alternatives from `tags`, in the shape that `Choice`
         # gives them. The key TAG is not written to our pairs.
         self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
-        self._sent_as = sent_as
         # The codec of each tag that we accept, which includes both "Union" and "UnionType".
         self._readable = {respelled(name): pair for name, pair in self._pairs.items()} | self._pairs
 
@@ -82,8 +75,7 @@ class Tagged(Choice):
         data = self.alternatives[name].lower(value, purpose)
         if purpose.is_shown:
             return data
-        tag = name if purpose.is_stored else self._sent_as.get(name, name)
-        return tag, data
+        return name, data
 
     def tags_none(self) -> bool:
         """Whether None gets the tag of an alternative that allows it, such as `object`."""

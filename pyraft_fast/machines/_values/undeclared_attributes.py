@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast.machines._values import models, pydantic_internals, records
 
-NOT_IN_CLASS: Final = object()
+NOT_IN_CLASS: Final = sentinel("NOT_IN_CLASS")
 # The prefixes of the attributes that Python, pydantic and attrs keep for their own use.
 BOOKKEEPING: Final = (
     "__dict__",

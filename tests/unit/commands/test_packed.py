@@ -247,8 +247,6 @@ def test_all_ways_to_the_data_show_what_was_set() -> None:
 
 
 def test_a_value_may_be_removed_while_it_is_unpacked() -> None:
-    """Up to Python 3.11, creating a list may trigger a collection, which may run any finalizer."""
-
     class Last:
         def __init__(self) -> None:
             self.me = self

@@ -89,7 +89,7 @@ def test_several_tasks_may_wait_for_one_answer(node: Node) -> None:
     async def run() -> None:
         answer = node[Jobs].take()
         tasks = [asyncio.create_task(answer) for _ in range(2)]
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(asyncio.shield(answer), 0.001)
         await node[Jobs].put("a")
         assert [*await asyncio.gather(*tasks), await answer] == ["a"] * 3
@@ -99,7 +99,7 @@ def test_several_tasks_may_wait_for_one_answer(node: Node) -> None:
 
 def by_wait_for(node: Node, call: Any) -> None:
     async def run() -> None:
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(call, 0.001)
 
     asyncio.run(run())

@@ -1,10 +1,8 @@
 """Commands of typed machines, as clients and programs call them."""
 
-import asyncio
 import contextlib
 import inspect
 import socket
-import sys
 from typing import Any, ClassVar
 
 import msgspec
@@ -124,8 +122,7 @@ def test_a_call_tells_its_parameters_as_a_function_does(run: Staged) -> None:
     for call, is_awaited in ((run.node[Stock].put, True), (run.node.sync[Stock].put, False)):
         assert str(inspect.signature(call)) == "(item: str, amount: int = 1) -> int"
         assert call.__doc__ == "Adds to what is there."
-        knows_marks = inspect if sys.version_info >= (3, 12) else asyncio
-        assert knows_marks.iscoroutinefunction(call) == is_awaited
+        assert inspect.iscoroutinefunction(call) == is_awaited
 
 
 def test_a_caller_waits_until_what_its_command_has_looked_at_changes(run: Staged) -> None:

@@ -1,7 +1,6 @@
 """A beginner's mistakes with machines get their cause and their cure."""
 
 import dataclasses
-import sys
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -97,7 +96,6 @@ def test_an_ignored_counter_is_reported_with_advice_that_works(caplog) -> None:
     assert not caplog.text
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="needs deferred annotations")
 def test_a_leader_task_may_name_a_class_that_is_not_imported() -> None:
     async def ship(node: NotImported, token: int) -> None: ...  # noqa: F821
 

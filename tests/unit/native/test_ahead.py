@@ -38,7 +38,7 @@ def test_the_layout_of_dicts_is_known_where_it_should_be() -> None:
     """Otherwise the look-ahead would silently do nothing."""
     is_known = (
         platform.python_implementation() == "CPython"
-        and (3, 11) <= sys.version_info < (3, 16)
+        and sys.version_info < (3, 16)
         and not sysconfig.get_config_var("Py_GIL_DISABLED")
     )
     assert _ahead.layout_holds is is_known

@@ -140,8 +140,6 @@ def test_a_value_that_contains_itself_ends() -> None:
 
 
 def test_a_finalizer_may_empty_what_is_looked_at() -> None:
-    """Up to Python 3.11, creating a deque's iterator can trigger garbage collection."""
-
     class Emptier:
         def __init__(self, victim: Any) -> None:
             self.me = self

@@ -106,7 +106,6 @@ def test_a_different_layout_is_noticed(tmp_path: Path, case: str) -> None:
     assert passed == 3 - len(MISTAKES[case])
 
 
-@pytest.mark.skipif(sys.version_info < (3, 15), reason="arenas have only one size")
 def test_a_python_that_was_built_for_huge_pages_has_its_allocations_sampled() -> None:
     """Its pools look as usual, but we would overlook its arenas, and so all small objects."""
     subprocess.run([sys.executable, "-c", HUGE_ARENAS_PROGRAM], cwd=ROOT, check=True)

@@ -151,7 +151,7 @@ def test_memory_goes_back_with_the_entries(way: str) -> None:
             ranks.pop_at(0 if way == "low" else -1)
         kept = pairs[count:] if way == "low" else pairs[: 50_000 - count]
     assert ranks.pairs(0, 50_000) == kept
-    assert sys.getsizeof(ranks) < full / 25  # lists of Python 3.13 keep room for all the runs
+    assert sys.getsizeof(ranks) < full / 25  # lists keep room for all the runs
 
 
 def test_a_run_gives_back_what_it_no_longer_needs() -> None:
@@ -334,8 +334,7 @@ def test_a_change_without_memory_is_whole_or_none(name: str) -> None:
             ranks.add("~", 5)
             ranks.remove("~", 5)
             assert ranks.delete(0, 3000) == (len(after) if done else len(before))
-    is_free = name == "cleared" and sys.version_info >= (3, 14)
-    assert failures or is_free, "some step must want memory"
+    assert failures or name == "cleared", "some step must want memory"
 
 
 @pytest.mark.parametrize("member", ["member:000003", "new"])
@@ -348,42 +347,3 @@ def test_a_sorted_set_without_memory_keeps_both_halves_alike(member: str, size: 
         assert dict(value.entries.pairs(0, 999)) == value.scores
         starved(lambda value: value.discard(member), value, start, 0)
         assert dict(value.entries.pairs(0, 999)) == value.scores
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="collects between instructions only")
-@pytest.mark.parametrize("name", ["split", "spliced", "moved and split", "popped"])
-@in_own_process  # another thread could collect the ghost before the change begins
-def test_a_finalizer_in_the_middle_of_a_change_may_look_but_not_change(name: str) -> None:
-    size, change = CHANGES[name]
-    ranks, after, seen = full(size), full(size), []
-    change(after)
-
-    class Ghost:
-        def __init__(self) -> None:
-            self.me = self
-
-        def __del__(self) -> None:
-            seen.append(
-                ranks.pairs(0, 9999)
-                == list(zip(ranks.members(0, 9999), *[[score for score, _ in ranks]], strict=True))
-            )
-            for forbidden in (lambda: ranks.delete(0, 99), lambda: ranks.add("b", 1)):
-                with pytest.raises(RuntimeError, match="being changed"):
-                    forbidden()
-
-    thresholds = gc.get_threshold()
-    gc.collect()
-    gc.disable()
-    try:
-        gc.set_threshold(1)
-        spares = [([], (number, number)) for number in range(9000)]  # exhausts the free lists
-        Ghost()
-        gc.enable()
-        change(ranks)
-        gc.disable()
-    finally:
-        gc.enable()
-        gc.set_threshold(*thresholds)
-    assert spares
-    assert list(ranks) == list(after)
-    assert seen and all(seen)

@@ -162,7 +162,7 @@ def test_a_cancelled_waiter_does_not_get_the_lock(tmp_path: Path) -> None:
                 raise AssertionError("nobody waits for it any more")
 
         async with Lock(node, "a"):
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(hope(), 0.1)
         assert await node[Locks].holder("a") is None
 
@@ -216,7 +216,7 @@ def test_clients_take_turns_with_the_program(tmp_path: Path) -> None:
         async with AsyncClient(address) as client:
             hoping = asyncio.create_task(Lock(client, "a").__aenter__())
             await until_parked(node, 1)
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(hoping, 0.01)
             await until_parked(node, 0)
             with Client(address) as other:

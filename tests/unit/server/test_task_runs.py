@@ -45,9 +45,7 @@ async def run_to_its_end(task):
     await done.wait()
 
 
-@pytest.mark.parametrize(
-    "fail", [leave, leave_in_a_helper] + [leak] * (sys.version_info >= (3, 11))
-)
+@pytest.mark.parametrize("fail", [leave, leave_in_a_helper, leak])
 def test_a_coroutine_is_restarted_in_a_loop_of_the_node(fail, caplog):
     calls, done, thread = [], threading.Event(), LoopThread("tasks")
     runs.LoopRun(failing_once(fail, calls), (), thread.loop, done.set)

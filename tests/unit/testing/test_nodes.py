@@ -202,7 +202,7 @@ def test_coroutines_wait_for_one_another(cluster: Cluster) -> None:
             await node[Desk].put("a")
             assert await taken == "a"
             assert await node[Desk].take(0.001) is None
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(node[Desk].take(), 0.001)
             await node[Desk].put("b")
             assert await seen

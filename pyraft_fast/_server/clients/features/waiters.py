@@ -59,7 +59,7 @@ type Keys = Mapping[int, Iterable[Any]]  # by database
 type Queues = dict[tuple[Any] | None, dict[Waiter, None]]
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 RETRY_SECONDS: Final = 0.1  # before we retry an attempt that was refused
-NOT_DISMISSED: Final = object()
+NOT_DISMISSED: Final = sentinel("NOT_DISMISSED")
 
 
 class Waiter(ParkedReply):

@@ -42,7 +42,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NIL_ARRAY, as_bypass
 
-NO_ANSWER: Final = object()
+NO_ANSWER: Final = sentinel("NO_ANSWER")
 
 
 def late_answer(value: object) -> object:

@@ -241,7 +241,7 @@ class ProcessConnection(Requester):
             if call.is_typed:
                 return pack_plain([PLAIN, call.number, value])
             return pack_plain([OBJECTS, call.number, objects.pack(value)])
-        except CommandError, TypeError, ValueError, RecursionError:
+        except (CommandError, TypeError, ValueError, RecursionError):  # fmt: skip
             reply = encode(value, 3)
         if reply.startswith(b"-"):
             return pack_plain([ERROR, call.number, reply[1:].decode(errors="replace").rstrip()])

@@ -152,10 +152,9 @@ class Builder:
         codec.unstorable_reason = f"this {codec.cls.__name__} would lose its fields, since {error}"
 
     def stored_tags(self, names: list[str]) -> list[str]:
-        """The tags of a union's alternatives, given the names that this Python has for them.
+        """The tags of a union's alternatives, given the names of their types.
 
-        An inner union is called "UnionType" before Python 3.14, and "Union" from then on. All nodes
-        must store the same tag, so we use "Union", unless another alternative has that name.
+        Stored data have "Union" in place of "UnionType", unless another alternative has that name.
         """
         # Even with the same tags, release 0.8 may choose another alternative for a value.
         self.differs_at_level_8 = True

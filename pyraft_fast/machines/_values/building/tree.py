@@ -8,7 +8,7 @@ import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from enum import EnumMeta
 from functools import partial
-from typing import Annotated, Any, get_args, get_origin
+from typing import Annotated, Any, Union, get_args, get_origin
 
 from pyraft_fast.machines._values import models, validation
 from pyraft_fast.machines._values.building.annotated import build_annotated
@@ -25,7 +25,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.hints import UNIONS, Resolved, is_same_type
+from pyraft_fast.machines._values.hints import Resolved, is_same_type
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
 from pyraft_fast.machines._values.rare_codecs import (
@@ -78,7 +78,7 @@ class TreeBuilder(Builder):
         for outer, _ in reversed(self.context.annotations):
             origin = get_origin(outer.hint)
             if origin is not Annotated:
-                return origin in UNIONS
+                return origin is Union
         return False
 
     def link_to(self, resolved: Resolved) -> Backlink | None:
@@ -100,7 +100,7 @@ class TreeBuilder(Builder):
         args = get_args(hint)
         if origin is Annotated:
             return build_annotated(self, args[0], metadata=args[1:], limits=args[1:])
-        if origin in UNIONS:
+        if origin is Union:
             return build_union(self, args)
         if origin is tuple and args and args[-1] is not Ellipsis:
             return TupleCodec([*map(self.build, args)])

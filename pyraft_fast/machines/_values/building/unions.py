@@ -107,13 +107,10 @@ def _tagged(
             name += "+"
         alternatives[name] = member.bare
 
-    # `stored_tags` gives the state the same tag on all nodes. Arguments and answers keep this
-    # Python's name, as `Tagged` explains for its `sent_as`.
     tags = builder.stored_tags([*alternatives])
     return builder.tagged_codec(
         dict(zip(tags, alternatives.values(), strict=True)),
         is_optional=type(None) in hints,
-        sent_as=dict(zip(tags, alternatives, strict=True)),
     )
 
 

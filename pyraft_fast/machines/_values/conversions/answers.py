@@ -75,7 +75,8 @@ class AnswerConversions(WordConversions):
         out = new_writer(plain.encode_as_answer, True)
         try:
             self.root.write(value, out, RETURN)
-        except TypeError, ValueError, OverflowError:  # such as a number past 64 bits
+        except (TypeError, ValueError, OverflowError):  # fmt: skip
+            # A number may have more than 64 bits.
             return None
         packed = PackedAnswer(out.finish())
         if self._is_sampled():
@@ -92,7 +93,8 @@ class AnswerConversions(WordConversions):
             return None
         try:
             encoded = Encoded(self._to_bytes(value, ENCODE))
-        except TypeError, ValueError, OverflowError:  # such as a number past 64 bits
+        except (TypeError, ValueError, OverflowError):  # fmt: skip
+            # A number may have more than 64 bits.
             return None
         if self._is_sampled():
             self._read_back(Destination.ANSWER, value, encoded)

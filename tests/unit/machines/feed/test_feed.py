@@ -345,7 +345,7 @@ def test_a_reader_may_resume_after_a_timeout(world: FeedNode) -> None:
         changes = world.changes()
         await anext(changes)
         for _ in range(3):
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(anext(changes), 0.01)
             assert not world.feed._waiting
         world("flags.remove", "a")

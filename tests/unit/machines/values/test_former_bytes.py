@@ -1,7 +1,6 @@
 """Release 0.8 stores two levels of an alias that quotes itself. Those keep their bytes."""
 
 import enum
-import sys
 from dataclasses import make_dataclass
 from datetime import date
 from typing import Annotated, Optional, Union
@@ -46,8 +45,6 @@ def in_record(kind, value):
 @pytest.mark.parametrize("around", AROUND.values(), ids=AROUND)
 @pytest.mark.parametrize("case", CASES)
 def test_both_releases_store_the_same_bytes(case, around):
-    if sys.version_info < (3, 11) and case in ("json", "annotated"):
-        pytest.skip('release 0.8 does not resolve list["Name"] on this Python')
     kind, value = in_record(*around(*CASES[case]))
     form = form_of(kind)
     former = former_type(form)
