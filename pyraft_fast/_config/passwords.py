@@ -1,15 +1,14 @@
 """Reads passwords and secrets, so that they mean the same in a flag, a variable and a file.
 
-`echo` adds a line end, Notepad a byte order mark, and PowerShell's `>` writes UTF-16. None of that
-is part of a password, and neither is white space around it. Failures raise ConfigError, with a
-message that may name a file but does not quote its content.
+`echo` adds a line end, and Notepad a byte order mark. Neither is part of a password, and nor is
+white space around it. What is not UTF-8 is refused, since it would be another password than its
+owner sees. Failures raise ConfigError, with a message that may name a file but does not quote it.
 
 Unlike in the cluster secret, a plain second line is part of the password: `openssl rand -base64 50`
 wraps its output, and the four characters in its second line must not let anybody in. While a
 password is being changed, the other one stands in a line `also PASSWORD`.
 """
 
-import codecs
 import os
 import re
 from typing import Final
@@ -17,18 +16,10 @@ from typing import Final
 from pyraft_fast._base.limits import KIB
 from pyraft_fast.errors import ConfigError
 
-BOM: Final = "\ufeff"
 FILE_BYTES_MAX: Final = 16 * KIB
-# UTF-32 comes first because its little-endian mark begins with that of UTF-16.
-ENCODINGS: Final = {
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
-# UTF-16's mark as it arrives through "$(cat file)". The shell drops only the zero bytes, and Python
-# decodes the mark's two bytes as surrogates.
-SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
+SAVE_AS_UTF8: Final = "save the file as UTF-8"
+# Surrogates stand for bytes that are not UTF-8. Zeros are valid there, but UTF-16 is full of them.
+NOT_TEXT: Final = re.compile("[\0\ud800-\udfff]")
 # A comment begins with "#", ";" or "//". The last two count only before a space or the line's end,
 # since a secret in base64 may begin with "//".
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
@@ -37,9 +28,14 @@ ALSO: Final = re.compile(r"[\r\n][ \t]*also[ \t]+(\S[^\r\n]*)")
 
 def trim(text: str) -> str:
     """Remove a byte order mark and the white space around `text`."""
-    for mark in (BOM, *SHELL_MARKS):
-        text = text.removeprefix(mark)
-    return text.strip()
+    return text.removeprefix("\ufeff").strip()
+
+
+def check_text(text: str, what: str) -> str:
+    """Return the text of a flag or variable, or raise ConfigError if it is not UTF-8."""
+    if NOT_TEXT.search(text):
+        raise ConfigError(f"{what} is not UTF-8 text; if it comes from a file, {SAVE_AS_UTF8}")
+    return text
 
 
 def lines_of(text: str) -> list[str]:
@@ -133,27 +129,13 @@ def read_bytes(file: str, bytes_max: int) -> bytes:
     return data
 
 
-def read_text(file: str, bytes_max: int = FILE_BYTES_MAX) -> str:
-    """Read a short file in UTF-8, UTF-16 or UTF-32. Other bytes are kept, as in `sys.argv`."""
-    data = read_bytes(file, bytes_max)
-    encoding = _encoding_of(data)
-    try:
-        return data.decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")
-    except UnicodeDecodeError:
-        raise ConfigError(f"{file} is not valid {encoding.upper()}; save it as UTF-8") from None
-
-
-def _encoding_of(data: bytes) -> str:
-    for mark, encoding in ENCODINGS.items():
-        if data.startswith(mark):
-            return encoding
-
-    # Without a mark, ASCII text in UTF-16 shows by the zero in every other byte.
-    if len(data) > 1 and not any(data[1::2]):
-        return "utf-16-le"
-    if len(data) > 1 and not any(data[::2]):
-        return "utf-16-be"
-    return "utf-8"
+def read_text(file: str, bytes_max: int = FILE_BYTES_MAX, remedy: str = SAVE_AS_UTF8) -> str:
+    """Read a short file in UTF-8. The error for any other file ends with `remedy`."""
+    text = read_bytes(file, bytes_max).decode("utf-8-sig", "surrogateescape")
+    if found := NOT_TEXT.search(text):
+        line = 1 + text.count("\n", 0, found.start())
+        raise ConfigError(f"{file} is not UTF-8 text (line {line}); {remedy}")
+    return text
 
 
 def is_pipe(file: str) -> bool:
@@ -172,4 +154,4 @@ def read_password_file(file: str) -> str:
 
 def read_password_variable(name: str) -> str | None:
     """Return the password in an environment variable, or None if that is unset or blank."""
-    return trim(os.environ.get(name, "")) or None
+    return trim(check_text(os.environ.get(name, ""), name)) or None

@@ -45,7 +45,7 @@ from pyraft_fast._config.address import (
     split_list,
     without_url,
 )
-from pyraft_fast._config.passwords import read_password_file, trim
+from pyraft_fast._config.passwords import check_text, read_password_file, trim
 from pyraft_fast._config.syntax import Directive
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.read_level import parse_level
@@ -295,7 +295,7 @@ def _password(value: object) -> str:
     """Read a password. An empty one usually comes from a variable that was not set."""
     if not trim(_text(value)):
         raise ConfigError("the password is empty; leave it out to let everybody in")
-    return _text(value)
+    return check_text(_text(value), "the password")
 
 
 def _sentinel_name(value: object) -> str:

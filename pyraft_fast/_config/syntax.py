@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import MIB, USERS_CHARS_MAX
-from pyraft_fast._config.passwords import BOM, read_text
+from pyraft_fast._config.passwords import SAVE_AS_UTF8, read_text
 from pyraft_fast.errors import ConfigError
 
 FILE_BYTES_MAX: Final = MIB
@@ -22,11 +22,9 @@ WORD: Final = re.compile(
 )
 ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
 ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
-# Word processors and web pages put these characters in place of quotes and spaces. LOOKALIKES
-# matches a word that begins or ends with a curly quote, or ends with a no-break or zero-width
-# space. INVISIBLE finds zero-width characters, and any white space but blanks and tabs.
-LOOKALIKES: Final = re.compile("^[\u201c\u201e\u2018].*|.*[\u201d\u2019\xa0\u200b]$")
-INVISIBLE: Final = re.compile(r"[^\S \t]|[\u200b\ufeff]")
+# Word processors and web pages add these characters, which would become part of a password.
+CURLY_QUOTE: Final = re.compile("^[\u201c\u201e\u2018]|[\u201d\u2019]$")
+INVISIBLE: Final = re.compile(r"[^\S \t]|[\x1a\u200b\ufeff]")
 
 
 class Directive(NamedTuple):
@@ -97,7 +95,8 @@ def read_directives(file: str) -> list[Directive]:
                     raise directive.error(str(error)) from None
                 read(included, inner, [*parents, real])
 
-    read(file, read_text(file, FILE_BYTES_MAX), [os.path.realpath(file)])
+    remedy = f"{SAVE_AS_UTF8}, or use `pyraft-fast import` if it holds data"
+    read(file, read_text(file, FILE_BYTES_MAX, remedy), [os.path.realpath(file)])
     return found
 
 
@@ -110,12 +109,8 @@ def _parse(
     file: str, text: str, split: Callable[[str, Directive], Iterator[str]]
 ) -> Iterator[Directive]:
     """Yield a directive for each line that is neither blank nor a comment."""
-    if "\0" in text:
-        raise ConfigError(f"{file} is not a text file; to load data, use `pyraft-fast import`")
     for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
-        # Files that were joined with `cat` may have a byte order mark on any line.
-        # \x1a is Ctrl-Z, with which some Windows tools end a file.
-        line = line.lstrip(BOM).strip(" \t\f\v\x1a")
+        line = line.strip(" \t\f\v")
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         place = Directive("", [], file, number)
@@ -131,18 +126,23 @@ def _split(line: str, place: Directive) -> Iterator[str]:
         if word is None:
             raise place.error("a quote is not closed, or no space follows it")
         plain, double, single = word.groups("")
-        if LOOKALIKES.match(plain) or (at == 0 and not plain.isascii()):
-            raise place.error("the line has typographic quotes or spaces; type plain ones")
-        data = ESCAPE.sub(_unescape, double.encode("utf-8", "surrogateescape"))
+        _check_visible(plain, place)
+        if CURLY_QUOTE.search(plain):
+            raise place.error("the line has typographic quotes; type plain ones")
+        data = ESCAPE.sub(_unescape, double.encode())
         yield plain + data.decode("utf-8", "surrogateescape") + single.replace("\\'", "'")
         at = word.end()
 
 
 def _split_plainly(line: str, place: Directive) -> Iterator[str]:
     """Yield the words of a line in an ACL file, which are separated only by white space."""
-    if INVISIBLE.search(line):
-        raise place.error("the line has typographic spaces; type plain ones")
+    _check_visible(line, place)
     yield from line.split()
+
+
+def _check_visible(text: str, place: Directive) -> None:
+    if found := INVISIBLE.search(text):
+        raise place.error(f"the line has the invisible character U+{ord(found[0]):04X}; retype it")
 
 
 def _unescape(escape: re.Match[bytes]) -> bytes:

@@ -55,13 +55,10 @@ class PemFile:
         if not data.strip():
             return f"{name} is empty"
         if not self._labels:
-            if LABEL.search(data.replace(b"\0", b"")):
-                return f"{name} is UTF-16 or UTF-32 text; save it as ASCII or UTF-8"
-            if data.lstrip().startswith(base64.b64encode(b"-----BEGI")):
-                return f"{name} is PEM wrapped in base64; decode it with base64 -d"
-            if data[0] == 0x30 and not data.isascii():
-                return f"{name} is binary (DER or PKCS #12); convert it to PEM with openssl"
-            return f"{name} is not a PEM file: it has no -----BEGIN line"
+            return (
+                f"{name} is not a PEM file: it has no -----BEGIN line in ASCII. Convert DER or "
+                "PKCS #12 with openssl, decode base64, or save UTF-16 as UTF-8"
+            )
         if not self.has(kind):
             return f"{name} holds no {kind}, only: {', '.join(dict.fromkeys(self._labels))}"
         if re.search(rb"^[ \t]+-----(BEGIN|END)", data, re.MULTILINE):

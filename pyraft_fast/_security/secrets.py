@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from pyraft_fast._config.passwords import is_comment, lines_of, read_text
+from pyraft_fast._config.passwords import SAVE_AS_UTF8, check_text, is_comment, lines_of, read_text
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast.errors import ConfigError
@@ -24,6 +24,7 @@ NONCE_BYTES: Final = 32
 CODE_BYTES: Final = 32  # of SHA-256
 CHARACTERS_MIN: Final = 16
 LINES_MAX: Final = 8
+RECIPE: Final = "openssl rand -hex 32"
 CALLING: Final = "calling"
 CALLED: Final = "called"
 
@@ -49,17 +50,17 @@ def _check_successor(old: Secret, new: Secret) -> None:
 def read_secret(text: str | None, file: str | None) -> Secret:
     """Read a secret from `text`, or else from `file`. Raises ConfigError."""
     if text is None and file is not None:
-        text = read_text(file)
+        text = read_text(file, remedy=f"{SAVE_AS_UTF8}, or make a secret with: {RECIPE}")
     where = "the cluster secret" if file is None else file
-    lines = lines_of(text or "")
-    found = [_encode(line) for line in lines if len(lines) == 1 or not is_comment(line)]
+    lines = lines_of(check_text(text or "", where))
+    found = [line.encode() for line in lines if len(lines) == 1 or not is_comment(line)]
     if not found:
         problem = "has only comments" if lines else "is empty"
-        raise ConfigError(f"{where} {problem}; make a secret with: openssl rand -hex 32")
+        raise ConfigError(f"{where} {problem}; make a secret with: {RECIPE}")
     if min(map(len, found)) < CHARACTERS_MIN:
         raise ConfigError(
             f"{where} has a secret of fewer than {CHARACTERS_MIN} characters, which could be "
-            "guessed; make one with: openssl rand -hex 32"
+            f"guessed; make one with: {RECIPE}"
         )
     if len(found) > LINES_MAX:
         raise ConfigError(f"{where} has more than {LINES_MAX} lines")
@@ -72,8 +73,7 @@ def check_secret(text: str | None, file: str | None) -> list[str]:
     if _looks_like_comment(keys[0]):
         return [
             f"the only line of {where} looks like a comment, but is used as the secret. If it "
-            "could be guessed, replace it on all nodes at once; make a secret with: "
-            "openssl rand -hex 32"
+            f"could be guessed, replace it on all nodes at once; make a secret with: {RECIPE}"
         ]
     if len(keys) > 1:  # This also catches a heading in a form that we do not know.
         return [
@@ -84,17 +84,13 @@ def check_secret(text: str | None, file: str | None) -> list[str]:
 
 
 def _looks_like_comment(key: bytes) -> bool:
-    return is_comment(key.decode("utf-8", "surrogateescape"))
-
-
-def _encode(text: str) -> bytes:
-    return text.encode("utf-8", "surrogateescape")
+    return is_comment(key.decode())
 
 
 def code_of(key: bytes, side: str, nonces: Sequence[bytes], *fields: object) -> bytes:
     """Return the code of `side` for both nonces (the caller's first) and the fields."""
     parts = [b"pyraft-fast link", side.encode(), *nonces]
-    parts += [_encode(str(field)) for field in fields]
+    parts += [str(field).encode("utf-8", "surrogateescape") for field in fields]
     text = b"".join(len(part).to_bytes(4, "little") + part for part in parts)
     return hmac.digest(key, text, "sha256")
 

@@ -293,7 +293,7 @@ def test_the_aof_folder_of_a_real_server(
 def test_the_password_of_the_source(tmp_path: Path, source: redis.Redis, node: Node) -> None:
     node.start()
     source.config_set("requirepass", "open,sesame")
-    (tmp_path / "password").write_text("open,sesame\r\n", encoding="utf-16")
+    (tmp_path / "password").write_text("open,sesame\r\n", encoding="utf-8-sig")
     eventually(node.answers)
     words = ["import", url(source), "--to", node.addr]
     assert "--source-password-file" in run(*words, status=1)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
 from pyraft_fast._base.limits import KIB, MIB
-from pyraft_fast._config.passwords import read_text, trim
+from pyraft_fast._config.passwords import read_text
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._store.words import text
 from pyraft_fast.errors import DamagedFile, StorageError
@@ -76,7 +76,7 @@ def _plain_or_gzipped(path: Path) -> Path:
 def _read_manifest(manifest: Path) -> list[Path]:
     """Return the base and then the increments. Files of type "h" are left over from a rewrite."""
     with unpacked(str(manifest)) as readable:
-        lines = trim(read_text(readable)).splitlines()
+        lines = read_text(readable).splitlines()
     listed: dict[str, list[Path]] = {"b": [], "i": [], "h": []}  # base, increments, history
     for number, line in enumerate(lines, 1):
         if not line.strip() or line.startswith("#"):

@@ -52,12 +52,22 @@ def test_quotes_mean_what_they_mean_in_redis(load: Load, typed: str, password: s
     assert load(f"bind 127.0.0.1\n  RequirePass\t{typed}  ").password == password
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_files_from_other_editors_mean_the_same(load: Load, encoding: str, end: str) -> None:
     text = end.join(["bind 127.0.0.1", "# café's", "", "port 7000", "maxmemory 100MB"])
     settings = load(text.encode(encoding))
     assert (settings.addr, settings.memory_bytes_max) == ("127.0.0.1:7000", 100 << 20)
+
+
+@pytest.mark.parametrize(("encoding", "line"), [("latin-1", 2), ("utf-16", 1), ("utf-16-le", 1)])
+def test_a_file_in_another_encoding_is_refused(tmp_path: Path, encoding: str, line: int) -> None:
+    (tmp_path / "main.conf").write_text("include more.conf")
+    (tmp_path / "more.conf").write_text("port 7000\nrequirepass sésame\n", encoding)
+    said = rf"more.conf is not UTF-8 text \(line {line}\); save the file as UTF-8"
+    for name in ("main.conf", "more.conf"):
+        with pytest.raises(ConfigError, match=said):
+            read_directives(str(tmp_path / name))
 
 
 def test_every_flag_has_a_directive(load: Load) -> None:
@@ -147,6 +157,9 @@ def test_the_address_follows_from_bind_and_port(
         ("requirepass open sesame", "put quotes around"),
         ('requirepass "sesame', "a quote is not closed"),
         ("requirepass \u201csesame\u201d", "typographic quotes"),
+        ("requirepass sesame\xa0", "line 1: the line has the invisible character U+00A0"),
+        ("requirepass sesame\x1a", "U+001A"),
+        ("port 7000\n\ufeffrequirepass sesame", "line 2: the line has the invisible character"),
         ("port 6379 # the usual one", "comments on lines of their own"),
         ("maxmemory lots", "line 1: maxmemory: argument must be a memory value"),
         ("include missing.conf", "line 1: cannot read missing.conf"),

@@ -15,7 +15,7 @@ from pyraft_fast.errors import ConfigError
 from tests.unit.server.fake import running
 
 WORD = "correct horse, battery"
-ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]
+ENCODINGS = ["utf-8", "utf-8-sig"]
 
 
 def settings(*flags: str) -> Settings:
@@ -30,16 +30,48 @@ def test_every_way_of_saving_gives_the_same_password(
 ) -> None:
     file, data = tmp_path / "password", (WORD + end).encode(encoding)
     file.write_bytes(data)
-    monkeypatch.setenv("WORD", os.fsdecode(data.replace(b"\0", b"")))  # as "$(cat password)"
+    monkeypatch.setenv("WORD", os.fsdecode(data))
     assert read_password_file(str(file)) == read_password_variable("WORD") == WORD
     assert read_secret(None, str(file))[0] == WORD.encode()
     assert read_secret(os.environ["WORD"], None)[0] == WORD.encode()
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252"])
+def test_another_encoding_gives_no_other_password(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str
+) -> None:
+    file, data = tmp_path / "word", f"{WORD} café\r\n".encode(encoding)
+    file.write_bytes(data)
+    for name in ("password_file", "cluster_secret_file", "tls_key_pass_file"):
+        with pytest.raises(ConfigError, match=r"/word is not UTF-8 .*; save the file as UTF-8"):
+            check_files(Settings("1", "127.0.0.1:5010", **{name: str(file)}))
+
+    text = os.fsdecode(data.replace(b"\0", b""))  # as from "$(cat word)"
+    for name in ("password", "cluster_secret"):
+        with pytest.raises(ConfigError, match="is not UTF-8"):
+            check_files(Settings("1", "127.0.0.1:5010", **{name: text}))
+    monkeypatch.setenv("WORD", text)
+    with pytest.raises(ConfigError, match="WORD is not UTF-8"):
+        read_password_variable("WORD")
+
+
+def test_plain_ascii_in_utf_16_is_refused_although_it_is_valid_utf_8(tmp_path: Path) -> None:
+    (tmp_path / "word").write_text(WORD, "utf-16-le")
+    with pytest.raises(ConfigError, match="is not UTF-8"):
+        read_password_file(str(tmp_path / "word"))
+
+
+def test_the_key_of_a_secret_from_the_manual_is_its_text(tmp_path: Path) -> None:
+    """Nodes of the previous release derive the same key during a rolling upgrade."""
+    digits = b"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
+    (tmp_path / "secret").write_bytes(digits + b"\n")  # from `openssl rand -hex 32`
+    assert read_secret(None, str(tmp_path / "secret")) == [digits]
+
+
 @pytest.mark.parametrize(
     ("data", "said"),
-    [(b" \n", "holds no password"), (b"x" * 20_000, "larger than"), (b"\xff\xfex", "UTF-16")],
-    ids=["blank", "large", "cut"],
+    [(b" \n", "holds no password"), (b"x" * 20_000, "larger than")],
+    ids=["blank", "large"],
 )
 def test_a_file_without_a_password_is_named(tmp_path: Path, data: bytes, said: str) -> None:
     (tmp_path / "word").write_bytes(data)

@@ -48,7 +48,7 @@ def test_the_file_wins_over_the_cluster_and_can_be_loaded_again(tmp_path: Path) 
             admin.ask("ACL SETUSER shop on >old ~* +@all", "ACL SETUSER default -keys")
             == ["OK"] * 2
         )
-        file.write_bytes(f"# ours\r\n{SHOP} (~log:* +get)\r\n".encode("utf-16"))
+        file.write_bytes(f"# ours\r\n{SHOP} (~log:* +get)\r\n".encode("utf-8-sig"))
         assert admin.ask("ACL LOAD", "ACL SAVE") == ["OK", "OK"]
         assert shop.ask("AUTH shop old").startswith("-WRONGPASS")
         assert shop.ask("AUTH shop pw", "GET log:1") == ["OK", None]
@@ -56,6 +56,8 @@ def test_the_file_wins_over_the_cluster_and_can_be_loaded_again(tmp_path: Path) 
             assert "defined in this node's configuration" in admin.ask(command)
         file.write_text("user shop on >new\nuser other sesame")
         assert "line 2: rule 1 is wrong: Syntax error; no user" in admin.ask("ACL LOAD")
+        file.write_text("user shop on >sésame", "latin-1")
+        assert "is not UTF-8 text (line 1); save the file as UTF-8" in admin.ask("ACL LOAD")
         assert shop.ask("AUTH shop pw") == "OK"
         file.write_text("")
         assert admin.ask("ACL LOAD") == shop.ask("AUTH shop old") == "OK"
