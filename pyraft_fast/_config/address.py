@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import NID_BYTES_MAX
+from pyraft_fast._config.urls import REDIS_SCHEMES, escape_credentials, parse_url
 from pyraft_fast.errors import ConfigError
 
 TEMP_PREFIX = "__TEMP_"  # pyraft's name for a listed member whose id is not known yet
@@ -23,11 +24,8 @@ PORT_TRIES_MAX: Final = 100
 BINDS_MAX: Final = 16  # as in Redis
 ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
 OPTIONAL: Final = "-"  # as in `--bind -::1`: skip this address if the host does not have it
-REDIS_PORT: Final = 6379
-# A password may contain commas, spaces and even an @, so it ends at the last @ before the next URL.
-CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!://).)*@", re.DOTALL)
-# Captures the host and port of a URL without credentials, and skips its database and options.
-URL: Final = re.compile(r"(?:rediss?|valkeys?|tcp|https?)://([^/?]*)(?:/\d*)?(?:\?.*)?$", re.I)
+# A node's flags also take the URLs of Kubernetes' variables, of etcd's lists and of a status page.
+SCHEMES: Final = REDIS_SCHEMES | dict.fromkeys(("tcp", "http", "https"))
 
 
 class Address(NamedTuple):
@@ -89,19 +87,15 @@ def may_hold_password(text: str) -> bool:
 
 
 def without_url(text: str) -> str:
-    """Replace a URL at the end of `text`, such as redis://user:password@host/0, with HOST:PORT.
+    """Replace a URL at the end of `text`, as in 1/redis://host/0, with HOST:PORT.
 
-    A Redis or Valkey URL without a port gets 6379. Any other URL without one only loses its
-    credentials, and `parse_address` refuses it later.
+    Raises ConfigError if it is malformed.
     """
-    text = CREDENTIALS.sub("", text.strip())
-    url = URL.search(text)
-    if url is None:
-        return text
-    place = url[1]
-    if url[0].lower().startswith(("redis", "valkey")) and re.fullmatch(r"[^:]+|\[.*\]", place):
-        place += f":{REDIS_PORT}"
-    return text[: url.start()] + place if re.fullmatch(r".*:\d{1,5}", place) else text
+    start = re.search(r"\w+://", text)
+    if start is None:
+        return text.strip()
+    url = parse_url(text[start.start() :], SCHEMES)
+    return f"{text[: start.start()].strip()}{Address(url.host, url.port)}"
 
 
 def split_list(text: str) -> list[str]:
@@ -109,7 +103,7 @@ def split_list(text: str) -> list[str]:
 
     Raises ConfigError if it is empty, which usually comes from a variable that was not set.
     """
-    entries = re.findall(r"""[^\s,;"']+""", CREDENTIALS.sub("", text))
+    entries = re.findall(r"""[^\s,;"']+""", escape_credentials(text))
     if not entries:
         raise ConfigError("the list of addresses is empty")
     return [without_url(entry) for entry in entries]
@@ -298,9 +292,7 @@ def parse_ensemble(text: str | None) -> dict[str, str]:
     if text is None:
         return ensemble
     for entry in split_list(text):
-        # `split_list` has reduced all usable URLs. One that is left must not be split, or an error
-        # might quote a part of its password. `parse_address` refuses it without showing it.
-        nid, slash, where = ("", "", entry) if "://" in entry else entry.rpartition("/")
+        nid, slash, where = entry.rpartition("/")
         if not slash and not may_hold_password(entry):
             nid, slash, where = entry.rpartition("=")  # as in etcd
         address = str(parse_address(where))

@@ -24,7 +24,6 @@ from pyraft_fast._commands.admin.redis_files import AOF_FILES, RDB_FILES
 from pyraft_fast._config.address import (
     ANYWHERE,
     OPTIONAL,
-    REDIS_PORT,
     Address,
     is_loopback,
     parse_address,
@@ -33,6 +32,7 @@ from pyraft_fast._config.address import (
 from pyraft_fast._config.files import redis_only
 from pyraft_fast._config.settings import SETTINGS, Settings, number, one_of
 from pyraft_fast._config.syntax import Directive, last_dir, read_directives
+from pyraft_fast._config.urls import REDIS_PORT
 from pyraft_fast._storage import names
 from pyraft_fast.errors import ConfigError
 

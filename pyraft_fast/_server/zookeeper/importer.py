@@ -3,8 +3,8 @@
 import socket
 from collections.abc import Callable, Iterator
 from typing import Final
-from urllib.parse import unquote, urlsplit
 
+from pyraft_fast._config.urls import parse_url
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.tree import Copy, Tree
 from pyraft_fast._server.zookeeper.wire import INT, LONG, Code, FieldReader, Malformed, Op
@@ -12,6 +12,7 @@ from pyraft_fast._server.zookeeper.znodes import OPEN, STAT, Znode
 from pyraft_fast.client import Client
 from pyraft_fast.errors import CommandError, ConfigError, StorageError
 
+SCHEMES: Final = {"zk": 2181}
 SILENCE_MS: Final = 30_000
 REPLY_BYTES_MAX: Final = 256 * 1024 * 1024
 READS_AT_ONCE: Final = 100  # znodes
@@ -127,13 +128,12 @@ def copy_tree(
 ) -> int:
     """Copy the tree, and return the number of znodes. Raises RaftException."""
     try:
-        named = urlsplit(url)
-        place = named.hostname or "", named.port or 2181
-        if not place[0] or named.path.strip("/") or "," in place[0]:
-            raise ValueError
-    except ValueError:
-        raise ConfigError("name one ZooKeeper server and no path, as in zk://HOST:PORT") from None
-    user, password = unquote(named.username or ""), unquote(named.password or "") or password
+        named = parse_url(url, SCHEMES)
+    except ConfigError:
+        named = None
+    if named is None or not named.host or "," in named.host or named.database is not None:
+        raise ConfigError("name one ZooKeeper server and no path, as in zk://HOST:PORT")
+    place, user, password = (named.host, named.port), named.user, named.password or password
 
     if target.command("COMMAND", "INFO", "zookeeper.load") == [None]:
         raise CommandError("the cluster cannot take znodes: start its nodes with --zookeeper-port")

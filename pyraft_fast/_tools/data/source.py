@@ -12,7 +12,6 @@ from pyraft_fast.client._addresses import ParsedAddresses, read_members
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import ConfigError, NoAuth, ReplyError, StorageError
 
-SCHEMES: Final = {"redis": "redis", "valkey": "redis", "rediss": "rediss", "valkeys": "rediss"}
 PASSWORD_VARIABLE: Final = "PYRAFT_FAST_SOURCE_PASSWORD"
 SILENCE_SECONDS: Final = 60.0
 REPLY_BYTES_MAX: Final = 2**31 - 1
@@ -25,10 +24,7 @@ def is_url(text: str) -> bool:
 
 def read_url(text: str) -> ParsedAddresses:
     """Parse a server's address and credentials. Raises ConfigError."""
-    scheme, _, rest = text.partition("://")
-    if scheme.lower() not in SCHEMES:
-        raise ConfigError("the source must be a file, or an address like redis://HOST:PORT")
-    named = read_members([f"{SCHEMES[scheme.lower()]}://{rest}"], None)
+    named = read_members(text, None)
     if len(named.members) > 1:
         raise ConfigError("name one source at a time")
     return named
