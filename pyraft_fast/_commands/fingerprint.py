@@ -8,7 +8,8 @@ int(environ["PORT"])`, which may legitimately differ between nodes.
 Each source file is read once per process. Without source, the fingerprint is 0, meaning unknown.
 
 Logs and older releases have these numbers, so they must never change. From agreement level 4 on,
-commands are compared by `reach` instead.
+commands are compared by `reach` instead. Some Pythons gave earlier releases other numbers for the
+same source, which `in_other_dialects` reproduces.
 """
 
 import ast
@@ -17,6 +18,8 @@ import sys
 import sysconfig
 import zlib
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from enum import Enum, auto
 from functools import lru_cache, partial
 from pathlib import Path
 from types import CellType, FunctionType, ModuleType
@@ -36,6 +39,29 @@ _LITERALS: Final = (
     ast.Constant, ast.Tuple, ast.List, ast.Set, ast.Dict, ast.UnaryOp, ast.BinOp, ast.operator,
     ast.unaryop, ast.expr_context,
 )  # fmt: skip
+
+
+class Dialect(Enum):
+    """A way in which releases up to 0.11 have spelled a syntax tree, depending on their Python."""
+
+    USUAL = auto()
+    PYTHON_3_15 = auto()  # an ordinary import has the field `is_lazy`, which is 0
+    EARLY_PYTHON_3_12 = auto()  # the format in f"{name:{width}}" ends with an empty text
+
+
+_dialect: Final = ContextVar("dialect", default=Dialect.USUAL)
+
+
+def in_other_dialects[T](compute: Callable[[], T]) -> list[T]:
+    """The results that `compute` gives with fingerprints in each dialect but the usual one.
+
+    We recognize these numbers in logs and from peers, but never announce or store them.
+    """
+    results = []
+    for dialect in (Dialect.PYTHON_3_15, Dialect.EARLY_PYTHON_3_12):
+        with _dialect.set(dialect):
+            results.append(compute())
+    return results
 
 
 def fingerprint(function: Callable[..., object]) -> int:
@@ -158,7 +184,7 @@ def read_source(definition: ModuleType | Callable[..., object]) -> str:
 
 
 def parse_source(source: str | bytes) -> ast.Module:
-    """Like `ast.parse`, which in recent Pythons drops docstrings under `python -OO`."""
+    """Like `ast.parse`, which drops docstrings under `python -OO`."""
     tree = compile(source, "<source>", "exec", ast.PyCF_ONLY_AST, dont_inherit=True, optimize=0)
     return cast(ast.Module, tree)
 
@@ -221,8 +247,12 @@ def _words(node: object) -> Iterator[str]:
         for name, value in ast.iter_fields(node):
             if name in _NAMELESS or value is None or value == []:
                 continue
+            if name == "is_lazy" and not value and _dialect.get() is not Dialect.PYTHON_3_15:
+                continue
             if name == "body" and isinstance(value, list):
                 value = _without_docstring(value)
+            elif name == "format_spec" and _dialect.get() is Dialect.EARLY_PYTHON_3_12:
+                value = _with_empty_end(value)
             yield name
             yield from _words(value)
         yield "."
@@ -231,6 +261,13 @@ def _words(node: object) -> Iterator[str]:
             yield from _words(child)
     else:
         yield repr(node)
+
+
+def _with_empty_end(format_spec: ast.AST) -> ast.AST:
+    match format_spec:
+        case ast.JoinedStr([*_, ast.FormattedValue()] as parts):
+            return ast.JoinedStr([*parts, ast.Constant("")])
+    return format_spec
 
 
 def _without_docstring(body: list[ast.AST]) -> list[ast.AST]:

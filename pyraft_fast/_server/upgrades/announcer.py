@@ -200,9 +200,8 @@ class Announcer:
                 continue
             mine = self.mine.offers.get(name, ())
             for theirs in offer:
-                # A version is offered twice if an earlier release has read its marks differently.
-                same = [own for own in mine if own.version == theirs.version]
-                if same and not any(own.has_code_of(theirs) for own in same):
+                has_number = any(own.version == theirs.version for own in mine)
+                if has_number and not self.functions.has_code(name, theirs):
                     self.warn(
                         f"handler {name!r} has different code on node {nid}, but the same version "
                         f"{theirs.version}: if it changes the data differently, "

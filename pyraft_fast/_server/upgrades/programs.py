@@ -11,10 +11,11 @@ If an entry needs a version that is not among them, applying it raises `CannotAp
 We compute all four fingerprints of a version, since the cluster may be at any level.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.fingerprint import fingerprint, in_other_dialects
 from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast._commands.reach import reach_of
@@ -150,6 +151,7 @@ class Functions:
         self._worker_map = worker_map
         self._known: dict[str, list[tuple[HandlerVersion, Function]]] = {}  # preferred first
         self.definitions: dict[str, Definitions] = {}  # of each command's preferred function
+        self._dialects: dict[HandlerVersion, list[HandlerVersion]] = {}  # see `_spellings`
 
     def scan(self) -> dict[str, tuple[HandlerVersion, ...]]:
         """Reread the handler tables, and return each command's versions, preferred first.
@@ -196,9 +198,39 @@ class Functions:
         known = self._known.get(key, ())
         # A stated version 1 would match any code, but these entries were written without it.
         former = declared(known[0][1]).former if known else None
-        if former is not None and (handler_version, former) in known:
+        if former is not None and any(
+            function is former and handler_version in self._spellings(own, function)
+            for own, function in known
+        ):
             return former
-        return next((function for own, function in known if own.is_same(handler_version)), None)
+        for own, function in known:
+            if own.is_same(handler_version):
+                return function
+        for own, function in known:
+            if any(one.is_same(handler_version) for one in self._spellings(own, function)):
+                return function
+        return None
+
+    def has_code(self, key: str, theirs: HandlerVersion) -> bool:
+        """Whether we have another node's version of a command with the same code as it has."""
+        return any(
+            one.version == theirs.version and one.has_code_of(theirs)
+            for own, function in self._known.get(key, ())
+            for one in self._spellings(own, function)
+        )
+
+    def _spellings(self, own: HandlerVersion, function: Function) -> Iterator[HandlerVersion]:
+        """Yield one of our versions, and then as earlier releases may have described it."""
+        yield own
+        if declared(function).machine:  # their fingerprints are cached, and only in older logs
+            return
+        if own not in self._dialects:
+            describe = partial(handler_version_of, function, own.version, own.stated)
+            self._dialects[own] = [
+                own._replace(code=other.code, reach=other.reach)
+                for other in in_other_dialects(describe)
+            ]
+        yield from self._dialects[own]
 
     def newest(self, key: str) -> Function | None:
         """The preferred function of a command."""

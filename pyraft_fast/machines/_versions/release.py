@@ -8,7 +8,7 @@ tell whether they have the same class.
 from collections.abc import Callable
 from functools import cached_property
 
-from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.fingerprint import fingerprint, in_other_dialects
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.kinds import Kinds
@@ -131,6 +131,9 @@ class Release:
     @cached_property
     def migration_codes(self) -> list[int]:
         """The fingerprints of the converters and of `migrate`."""
+        return self._migration_codes()
+
+    def _migration_codes(self) -> list[int]:
         codes = [fingerprint(converter.function) for converter in self.shape.converters.values()]
         codes += [fingerprint(self.shape.kind.migrate)] if self.has_migrate else []
         return codes
@@ -138,8 +141,20 @@ class Release:
     @cached_property
     def code(self) -> int:
         """A fingerprint of the schema, the migration's code, and the fields that it drops."""
+        return self._code_with(self.migration_codes)
+
+    def has_code(self, code: int) -> bool:
+        """Whether a node that announces this `code` has the same class."""
+        return code == self.code or code in self._other_codes
+
+    @cached_property
+    def _other_codes(self) -> list[int]:
+        """What release 0.11 may announce for this class, depending on its Python."""
+        return [*map(self._code_with, in_other_dialects(self._migration_codes))]
+
+    def _code_with(self, migration_codes: list[int]) -> int:
         summary = self._migration_summary(self.current.schema)
-        return catalog.checksum([summary, self.migration_codes, *sorted(self.dropped)])
+        return catalog.checksum([summary, migration_codes, *sorted(self.dropped)])
 
     def _migration_summary(self, schema: Schema) -> str:
         """Return a text like "migrate shop 2 1a2b3c4d" that identifies the migration.

@@ -1,0 +1,99 @@
+"""Earlier releases gave the same source other fingerprints on some Pythons. All are recognized."""
+
+import time
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Machine, converts, raft, read
+from pyraft_fast._commands.upgrades import MachineOffer
+from pyraft_fast._server.upgrades.programs import Functions
+from pyraft_fast._store.agreement import HandlerVersion
+from pyraft_fast.machines._versions.job_context import JobContext
+from pyraft_fast.worker.redis_worker import RedisWorker
+from tests.unit.machines.bench import Bench
+
+# The numbers below come from the text of these definitions, so it must not change.
+
+
+def plain(node, words):
+    import json
+
+    return json.dumps(f"{words[1]:>{len(words)}}")
+
+
+@raft.write_handler
+def typed(node, text: str):
+    from json import dumps
+
+    return dumps(f"{text:>{len(text)}}")
+
+
+class Old(Machine, name="seats"):
+    prices: dict[str, float]
+
+    @read
+    def ping(self) -> None: ...
+
+
+class New(Old, name="seats", version=2, earlier=[Old]):
+    prices: dict[str, int]
+
+    @converts("prices")
+    @staticmethod
+    def to_cents(old: float) -> int:
+        import math
+
+        return math.floor(float(f"{old:.{2}}") * 100)
+
+
+# Each handler's `code` and `reach`.
+USUAL = {"plain": (2163043407, 397341045), "typed": (449879852, 1197090422)}
+ON_3_12_1 = {"plain": (2641558816, 1398888119), "typed": (50050311, 1016809234)}
+ON_3_15 = {"plain": (1004258172, 4071487840), "typed": (93941816, 3011652754)}
+
+
+@pytest.fixture
+def functions():
+    worker = RedisWorker()
+    worker.handler["plain"] = [plain, "we", 0, 0]
+    worker.handler["typed"] = typed
+    functions = Functions({0: worker})
+    functions.scan()
+    return functions
+
+
+@pytest.mark.parametrize("name", USUAL)
+@pytest.mark.parametrize("logged", [USUAL, ON_3_12_1, ON_3_15])
+def test_a_handler_runs_the_log_that_any_python_has_written(functions, logged, name):
+    code, reach = logged[name]
+    for version in HandlerVersion(1, code, False), HandlerVersion(1, code, False, reach):
+        assert functions.find(name, version) is functions.newest(name)
+        assert functions.has_code(name, version)
+    edited = HandlerVersion(1, code + 1, False, reach + 1)
+    assert functions.find(name, edited) is None
+    assert not functions.has_code(name, edited)
+
+
+def test_a_node_announces_only_the_usual_fingerprints(functions):
+    functions.find("plain", HandlerVersion(1, 7, False))  # this computes the others
+    offers = functions.scan()
+    assert {name: (offer.code, offer.reach) for name, (offer,) in offers.items()} == USUAL
+
+
+@pytest.mark.parametrize(
+    ("code", "is_same"), [(2510543788, True), (1787439460, True), (1041974999, True), (7, False)]
+)
+def test_a_class_is_shared_with_a_node_of_0_11_on_any_python(code, is_same):
+    bench = Bench(New).migrate()
+    release = bench.lineage.newest
+    assert release.code == 2510543788
+    offers = {
+        nid: {"seats": {2: MachineOffer(announced, True)}}
+        for nid, announced in (("1", release.code), ("2", code))
+    }
+    cluster: Any = SimpleNamespace(machine_offers=lambda: offers, loop=time)
+    context = JobContext(bench.lineage, cluster, bench.versions.executor)
+    assert context.is_shared(release) == is_same
+    assert context.has_mixed_classes() != is_same
