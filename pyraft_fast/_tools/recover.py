@@ -20,6 +20,7 @@ from pyraft_fast._config.address import check_nid, parse_address
 from pyraft_fast._config.flags import default_to_node, tool_parser
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.rescue import Survivor
+from pyraft_fast._output.confirmation import confirm
 from pyraft_fast._server.groups.launcher import folder_of
 from pyraft_fast._server.groups.siblings import PORT_STEP, shifted
 from pyraft_fast._storage.lock import lock_folder
@@ -145,14 +146,8 @@ def _which_node(folder: str, nid: str | None) -> str:
 
 
 def _confirm(nid: str, yes: bool, out: TextIO, terminal: TextIO | None) -> None:
-    if yes:
-        return
-    if terminal is None or not terminal.isatty():
-        raise StartError("nothing was changed: without a terminal, --yes is needed")
-    out.write(f"\nType the node's id ({nid}) to continue, or anything else to cancel: ")
-    out.flush()
-    if terminal.readline().strip() != nid:
-        raise StartError("nothing was changed: not confirmed")
+    if not yes:
+        confirm(nid, f"the node's id ({nid})", out, terminal)
 
 
 def report(survivor: Survivor, addr: str) -> str:

@@ -12,12 +12,13 @@ from typing import Any, Final, NamedTuple, TextIO
 
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
+from pyraft_fast._output.confirmation import confirm
 from pyraft_fast._output.progress import ProgressLine, time_left
 from pyraft_fast._server.snapshots.purge import DONE, FAILED, RUNNING
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
-from pyraft_fast.errors import RaftException, StartError, printable
+from pyraft_fast.errors import RaftException, printable
 
 POLL_SECONDS: Final = 0.05
 CLOCK_MARGIN_SECONDS: Final = 1.0  # nodes estimate the cluster's time a little differently
@@ -153,12 +154,7 @@ def _confirm(roll: Roll, out: TextIO) -> None:
     if roll.failures:
         out.write(f"These cannot be reached, and keep their files:\n{_listed(roll.failures)}")
     out.write(WARNING)
-    if sys.stdin is None or not sys.stdin.isatty():
-        raise StartError("nothing was changed: without a terminal, --yes is needed")
-    out.write("Type yes to continue, or anything else to cancel: ")
-    out.flush()
-    if sys.stdin.readline().strip() != "yes":
-        raise StartError("nothing was changed: not confirmed")
+    confirm("yes", "yes", out, sys.stdin)
 
 
 def _await_answers(roll: Roll, progress: ProgressLine) -> None:
