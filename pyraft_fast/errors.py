@@ -36,10 +36,16 @@ class RaftException(Exception):
 
 
 def printable(text: str) -> str:
-    """Escape line ends, control codes and bytes that are not UTF-8, as `repr` does."""
-    if text.isprintable():
-        return text
-    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+    """Escape what a terminal or a log would act on or hide, and bytes that are not UTF-8."""
+    return text if text.isprintable() else "".join(map(_printable, text))
+
+
+def _printable(char: str) -> str:
+    # French, Japanese, Persian and emoji need these spaces and joiners, which Python would escape.
+    if char.isprintable() or char in "\xa0\u202f\u3000\u200c\u200d":
+        return char
+    is_byte = "\udc80" <= char <= "\udcff"
+    return f"\\x{ord(char) & 0xFF:02x}" if is_byte else repr(char)[1:-1]
 
 
 class NeedsServingThread(BaseException):

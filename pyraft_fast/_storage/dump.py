@@ -26,7 +26,7 @@ from pyraft_fast._storage.write_groups import (
     decode_head,
     parse_group,
 )
-from pyraft_fast.errors import DamagedFile, RaftException, StorageError
+from pyraft_fast.errors import DamagedFile, RaftException, StorageError, printable
 
 _SHOWN_CHARACTERS = 200
 _HEAD_BYTES = 4096
@@ -158,17 +158,17 @@ def _pyraft_lines(path: str) -> Iterator[str]:
 
 
 def shown_word(word: Any) -> str:
-    """Format a word as it would be typed, or with `repr` if it is unusual."""
-    text = str(word)
-    plain = isinstance(word, (str, int, float)) and text.isprintable() and " " not in text
-    return text if plain and text else repr(word)
+    """Format a word as it would be typed into redis-cli, or with `repr` if it is no text."""
+    if not isinstance(word, str):
+        return str(word) if isinstance(word, int | float) else printable(repr(word))
+    if word and word.isprintable() and " " not in word:
+        return word
+    return f'"{printable(word.replace("\\", r"\\").replace('"', r"\""))}"'
 
 
 def one_line(text: str, lead: str = "") -> str:
     """Escape a text, and shorten it if necessary, adding its full length."""
-    text = (
-        text.encode("ascii", "backslashreplace").decode("ascii") if not text.isprintable() else text
-    )
+    text = printable(text)
     if len(text) <= _SHOWN_CHARACTERS:
         return lead + text
     return f"{lead}{text[:_SHOWN_CHARACTERS]}... ({len(text)} characters)"

@@ -310,7 +310,7 @@ def test_any_text_goes_into_a_log_file(node: Node, tmp_path: Path) -> None:
     with node.client() as client, pytest.raises(Exception, match="handler 'odd' failed"):
         client.execute_command("odd", b"\xff")
     assert "Logging error" not in node.text()
-    assert "ValueError: \\udcffé" in (tmp_path / "log").read_text("utf-8")
+    assert "ValueError: \\xffé" in (tmp_path / "log").read_text("utf-8")
 
 
 FORKS = """

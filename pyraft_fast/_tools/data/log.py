@@ -18,7 +18,7 @@ from pyraft_fast._commands.pins import is_typed
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import decode_record
 from pyraft_fast._output.redaction import REDACTED
-from pyraft_fast._server.clients.redaction import quoted, without_secrets
+from pyraft_fast._server.clients.redaction import without_secrets
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._store.agreement import AGREEMENT_ENTRIES
 from pyraft_fast._store.computed import COMPUTED, PART
@@ -150,17 +150,9 @@ def _decoded(word: Any) -> Any:
     return word.decode("utf-8", "surrogateescape") if isinstance(word, bytes) else word
 
 
-def _escaped(text: str) -> str:
-    """Quote a word for the terminal: binary data as Redis does, and text with its letters intact.
-
-    Bytes that were not UTF-8 show here as the surrogates that `_decoded` has made of them.
-    """
-    return quoted(text) if re.search("[\udc80-\udcff]", text) else shown_word(text)
-
-
 def _as_text(entry: timeline.TimedEntry, target: int, texts: list[str]) -> str:
     shown = [
-        _escaped(text[:CHARACTERS_SHOWN]) + "..." * (len(text) > CHARACTERS_SHOWN)
+        shown_word(text[:CHARACTERS_SHOWN]) + "..." * (len(text) > CHARACTERS_SHOWN)
         for text in texts[:WORDS_SHOWN]
     ]
     if len(texts) > WORDS_SHOWN:

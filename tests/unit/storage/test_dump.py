@@ -46,8 +46,8 @@ def test_a_log_is_shown_record_by_record(log):
     assert lines[0].startswith(f"log of node {NID!r}, cluster {CLUSTER}, incarnation {INCARNATION}")
     assert "noop index=1 term=1" in text
     assert "commands index=2 term=1" in text
-    assert "0: SET key 'two words'" in text
-    assert r"DEL 'a\nb' xxx" in text
+    assert '0: SET key "two words"' in text
+    assert r'DEL "a\nb" xxx' in text
     assert "config index=3" in text
     assert "cannot be decoded" in text  # that membership is invalid
     assert f"state term=1 vote={NID!r} commit=1" in text
@@ -87,7 +87,7 @@ def test_a_snapshot_is_shown_item_by_item():
     assert lines[2:] == [
         "session 5: start 1, last batch 3",
         "k [1] 'v'",
-        "'a b' [2] until 1234 ['x']",
+        "\"a b\" [2] until 1234 ['x']",
         "end, 2 keys, all checksums match",
     ]
     disk.flip(path, len(disk.files[path].live) - 1, 1)

@@ -5,7 +5,6 @@ hidden, and a text is cut where it reaches `"password":`.
 """
 
 import json
-import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Set, Sized
 from itertools import islice
@@ -20,14 +19,12 @@ from pyraft_fast._native._streams import shown_id
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME, without_secret_values
 from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import ExpiringHash, SortedSet, Stream
+from pyraft_fast.errors import printable
 
 LENGTH_MAX: Final = 160  # characters of a key, or of the start of a value
 ELEMENTS_MAX: Final = 40  # that are looked at in one collection; no line has room for more
 DEPTH_MAX: Final = 8  # of a handler's nested containers
 MORE: Final = "…"
-# These are control characters, marks that reorder text, and bytes that are not UTF-8.
-UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-NAMED: Final = {"\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 
 class Description(NamedTuple):
@@ -63,19 +60,12 @@ def text_of(word: object) -> str:
     elif is_tagged_scalar(word):
         word = scalar_text(word)
     text = without_secret_values(str(word)[: LENGTH_MAX + 1])
-    return _line([UNPRINTABLE.sub(_escaped, text)])
+    return _line([printable(text)])
 
 
 def _start_of(view: StringView) -> str:
     # A character has at most 4 bytes in UTF-8, so this is more than a line.
     return view.part(0, 4 * (LENGTH_MAX + 1)).decode("utf-8", "surrogateescape")
-
-
-def _escaped(found: re.Match[str]) -> str:
-    code = ord(found[0])
-    if 0xDC80 <= code <= 0xDCFF:  # stands for a byte that is not UTF-8
-        code -= 0xDC00
-    return NAMED.get(found[0]) or (f"\\x{code:02x}" if code <= 0xFF else f"\\u{code:04x}")
 
 
 def _line(pieces: Iterable[str]) -> str:
