@@ -1,4 +1,4 @@
-"""Opens the files that users name, which may be gzipped or arrive through a pipe."""
+"""Opens the files that users name, which may be compressed or arrive through a pipe."""
 
 import gzip
 import os
@@ -9,6 +9,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import IO, Any, BinaryIO, Final
+lazy from compression import zstd  # some builds of Python lack it
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._runtime.platform import DESCRIPTORS
@@ -17,9 +18,10 @@ from pyraft_fast.errors import DamagedFile, StorageError
 STDIN: Final = "-"
 TOP_BYTES: Final = 4096
 GZIP: Final = b"\x1f\x8b\x08"
+ZSTD: Final = b"\x28\xb5\x2f\xfd"
 ARCHIVES: Final = {  # the offset and bytes of each signature
     "zip": (0, b"PK\x03\x04"), "bzip2": (0, b"BZh"), "xz": (0, b"\xfd7zXZ"),
-    "zstd": (0, b"\x28\xb5\x2f\xfd"), "tar": (256, b"\x00ustar"),
+    "tar": (256, b"\x00ustar"),
 }  # fmt: skip
 
 
@@ -55,9 +57,9 @@ def starts_as_text(top: bytes, starts: bytes | tuple[bytes, ...]) -> bool:
 def unpacked(name: str) -> Iterator[str]:
     """Yield a path from which the file's uncompressed content can be read any number of times.
 
-    The content stays the same even if a server replaces the file meanwhile. Pipes and gzipped files
-    are copied to an anonymous temporary file. Raises StorageError, and puts `name` in place of the
-    path in those that the block raises. Read the path with `open_at_start` or `os.pread`.
+    The content stays the same even if a server replaces the file meanwhile. Pipes and compressed
+    files are copied to an anonymous temporary file. Raises StorageError, and puts `name` in
+    place of the path in those that the block raises. Read it with `open_at_start` or `os.pread`.
     """
     is_stdin = name == STDIN
     if is_stdin and os.isatty(0):
@@ -70,11 +72,8 @@ def unpacked(name: str) -> Iterator[str]:
             # Under sudo, we may lack the right to open the shell's file again by a path.
             if is_stdin or not file.seekable():
                 file = _spool(file, stack)
-            if os.pread(file.fileno(), len(GZIP), 0) == GZIP:
-                file = _spool(stack.enter_context(gzip.open(file)), stack)
+            file = _decompressed(file, name, stack)
             top = os.pread(file.fileno(), TOP_BYTES, 0)
-        except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-            raise DamagedFile(f"{name} is a damaged gzip file: {error}") from None
         except OSError as error:
             raise StorageError(f"cannot read {redacted(name)}: {error.strerror}") from None
 
@@ -87,6 +86,21 @@ def unpacked(name: str) -> Iterator[str]:
             yield path
         except StorageError as error:
             raise type(error)(str(error).replace(path, name)) from None
+
+
+def _decompressed(file: IO[bytes], name: str, stack: ExitStack) -> IO[bytes]:
+    top = os.pread(file.fileno(), TOP_BYTES, 0)
+    if top.startswith(GZIP):
+        try:
+            return _spool(stack.enter_context(gzip.open(file)), stack)
+        except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+            raise DamagedFile(f"{name} is a damaged gzip file: {error}") from None
+    if top.startswith(ZSTD):
+        try:
+            return _spool(stack.enter_context(zstd.open(file)), stack)
+        except (EOFError, zstd.ZstdError) as error:
+            raise DamagedFile(f"cannot unpack {name} with zstd: {error}") from None
+    return file
 
 
 def _spool(source: Any, stack: ExitStack) -> IO[bytes]:

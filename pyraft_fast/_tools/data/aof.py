@@ -11,6 +11,7 @@ Older versions write a single file: commands in RESP, optionally after an RDB pr
 import re
 import shlex
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -22,7 +23,8 @@ from pyraft_fast.errors import DamagedFile, StorageError
 
 STARTS: Final = (b"*", b"#")  # a command or an annotation
 # Matches "appendonly.aof.2.incr.aof", and captures the AOF's name, the number and the kind of part.
-PART: Final = re.compile(r"(.+)\.(\d+)\.(base|incr)\.(?:rdb|aof)(?:\.gz)?")
+PART: Final = re.compile(r"(.+)\.(\d+)\.(base|incr)\.(?:rdb|aof)(?:\.gz|\.zst)?")
+ENDINGS: Final = ("", ".gz", ".zst")  # of a plain file, and of compressed ones
 # The files to look for in a folder, best first. As in Redis, an AOF wins over an RDB file.
 PATTERNS: Final = ("*.manifest", "*/*.manifest", "*.base.???", "*.aof", "*.rdb")
 LINE_BYTES_MAX: Final = KIB
@@ -42,25 +44,25 @@ def find_parts(name: str) -> AofFiles:
     Any other file is returned alone. Raises StorageError if parts are missing or ambiguous.
     """
     path = _choose(Path(name)) if Path(name).is_dir() else Path(name)
-    if path.name.removesuffix(".gz").endswith(".manifest"):
+    if _plain_name(path).endswith(".manifest"):
         return AofFiles(_read_manifest(path), True)
     part = PART.fullmatch(path.name)
     if part is None or not path.exists():
         return AofFiles([path], False)
 
-    manifest = _plain_or_gzipped(path.with_name(f"{part[1]}.manifest"))
+    manifest = _plain_or_compressed(path.with_name(f"{part[1]}.manifest"))
     if not manifest.exists():
         return AofFiles(_siblings(path, part[1]), True)
     paths = _read_manifest(manifest)
-    if path.name.removesuffix(".gz") not in [path.name.removesuffix(".gz") for path in paths]:
+    if _plain_name(path) not in map(_plain_name, paths):
         raise StorageError(f"{path} is not a current part of {manifest}; import the manifest")
     return AofFiles(paths, True)
 
 
 def _choose(folder: Path) -> Path:
     """Return the file to import from a folder. Raises StorageError if there is no clear choice."""
-    for pattern in PATTERNS:
-        found = sorted(folder.glob(pattern)) or sorted(folder.glob(f"{pattern}.gz"))
+    for pattern, ending in product(PATTERNS, ENDINGS):
+        found = sorted(folder.glob(pattern + ending))
         if len(found) > 1:
             raise StorageError(f"{folder} has both {found[0]} and {found[1]}; name one of them")
         if found:
@@ -68,9 +70,12 @@ def _choose(folder: Path) -> Path:
     raise StorageError(f"{folder} contains no readable AOF or RDB file")
 
 
-def _plain_or_gzipped(path: Path) -> Path:
-    gzipped = Path(f"{path}.gz")
-    return gzipped if not path.exists() and gzipped.exists() else path
+def _plain_name(path: Path) -> str:
+    return path.stem if path.suffix in ENDINGS else path.name
+
+
+def _plain_or_compressed(path: Path) -> Path:
+    return next(filter(Path.exists, (Path(f"{path}{ending}") for ending in ENDINGS)), path)
 
 
 def _read_manifest(manifest: Path) -> list[Path]:
@@ -84,7 +89,7 @@ def _read_manifest(manifest: Path) -> list[Path]:
         try:
             words = shlex.split(line)
             fields = dict(zip(words[::2], words[1::2], strict=True))
-            listed[fields["type"]].append(_plain_or_gzipped(manifest.with_name(fields["file"])))
+            listed[fields["type"]].append(_plain_or_compressed(manifest.with_name(fields["file"])))
         except KeyError, ValueError:
             raise DamagedFile(f"{manifest}, line {number}: not an AOF manifest entry") from None
 

@@ -45,8 +45,8 @@ PREFER_BACKUP: Final = (
 )
 DESCRIPTION: Final = """\
 Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
-Valkey, an RDB file, an AOF file or folder, or a backup. Files may be gzipped. Keys with the same
-name are replaced, and all other keys are kept. From a ZooKeeper, it copies the tree.
+Valkey, an RDB file, an AOF file or folder, or a backup. It unpacks gzip and zstd. Keys with the
+same name are replaced, and all other keys are kept. From a ZooKeeper, it copies the tree.
 """
 EPILOG: Final = """\
   pyraft-fast import redis://10.0.0.9:6379 --to 10.0.0.1:5010
@@ -62,7 +62,7 @@ every value of the source, and needs about 200 bytes of memory per key.
 --delete leaves alone the databases that are empty in the source. If slots of a Redis Cluster move
 during an import, run it again with --delete.
 
-A gzipped or piped file needs room for an uncompressed copy in TMPDIR. An AOF or a ZooKeeper's
+A compressed or piped file needs room for a plain copy in TMPDIR. An AOF or a ZooKeeper's
 tree is read into this command's memory first.
 
 Streams lose the record of XADD IDMP, so let producers finish their retries first. Entries that

@@ -3,6 +3,7 @@
 import bz2
 import gzip
 import os
+from compression import zstd
 from pathlib import Path
 
 import pytest
@@ -36,6 +37,7 @@ GOOD = {
     "before checksums": b"REDIS0004" + BODY + b"\xff",
     "rdbchecksum no": rdb(BODY)[:-8] + bytes(8),
     "gzip": gzip.compress(rdb(BODY)),
+    "zstd": zstd.compress(rdb(BODY)),
     "end marker": rdb(BODY) + b"0f" * 20,
     "version 15": rdb(BODY, b"REDIS0015"),
     "aof": b"#TS:1\r\n" + commands("set a v;select 2")
@@ -49,6 +51,8 @@ BAD = {
     "unknown data follow": rdb(BODY) * 2,
     "database 16": rdb(BODY + b"\xfe\x10" + named("z")),
     "damaged gzip": gzip.compress(rdb(BODY))[:-3],
+    "with zstd: .* ended": zstd.compress(rdb(BODY))[:-3],
+    "with zstd: Unable": zstd.compress(rdb(BODY)) + b"more bytes",
     "bzip2 archive": bz2.compress(rdb(BODY)),
     "is empty": b"",
     "not an RDB file": b"hello",
@@ -96,6 +100,13 @@ def folder(tmp_path: Path) -> Path:
 @pytest.mark.parametrize("name", ["..", ".", "a.manifest", "a.2.base.rdb", "a.9.incr.aof"])
 def test_any_part_of_an_aof_stands_for_all_of_it(folder: Path, name: str) -> None:
     assert LocalTarget().load(folder / name).run("get", "a") == "v910"
+
+
+def test_a_part_that_zstd_has_packed_belongs_to_its_aof(folder: Path) -> None:
+    plain, packed = folder / "a.9.incr.aof", folder / "a.9.incr.aof.zst"
+    packed.write_bytes(zstd.compress(plain.read_bytes()))
+    plain.unlink()
+    assert LocalTarget().load(packed).run("get", "a") == "v910"
 
 
 def test_missing_parts_of_an_aof_are_reported(folder: Path) -> None:
