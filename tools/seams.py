@@ -7,13 +7,12 @@ dict or a cast, so a renamed method would go unnoticed. Nothing runs this file.
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.groups import SiblingNodes
 from pyraft_fast._commands.upgrades import VersionedMachines
-from pyraft_fast._output.statistics import CommandCounts, ProcessUsage
+from pyraft_fast._output.statistics import CommandCounts
 from pyraft_fast._server.clients.features.permissions import ClientIdentity
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast._server.groups.commands import LinkCaller
 from pyraft_fast._server.groups.local_node import NodeParts
 from pyraft_fast._server.groups.siblings import Siblings
-from pyraft_fast._server.process.usage import Usage
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.dict_views import ViewedTable
@@ -46,10 +45,6 @@ def as_link_caller(real: ClientIdentity) -> LinkCaller:
 
 
 def as_command_counts(real: CommandStats) -> CommandCounts:
-    return real
-
-
-def as_process_usage(real: Usage) -> ProcessUsage:
     return real
 
 

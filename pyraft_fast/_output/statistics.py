@@ -34,18 +34,6 @@ class CommandCounts(Protocol):
         """How long a sample of the calls took."""
 
 
-class ProcessUsage(Protocol):
-    """A `Usage` of `_server.process.usage`."""
-
-    @property
-    def cpu_seconds(self) -> float:
-        """The processor time so far."""
-
-    @property
-    def memory_bytes(self) -> int:
-        """The memory in use."""
-
-
 def command_stats(info: Mapping[str, Any]) -> Mapping[str, CommandCounts]:
     """The statistics of each command, by name."""
     found: Mapping[str, CommandCounts] = info.get("command_stats", {})
@@ -61,10 +49,4 @@ def other_stats(info: Mapping[str, Any]) -> Sequence[CommandCounts]:
 def machine_write_times(info: Mapping[str, Any]) -> Mapping[str, Histogram]:
     """How long this node took to execute each write of a machine, by name."""
     found: Mapping[str, Histogram] = info.get("stage_times", {})
-    return found
-
-
-def processes(info: Mapping[str, Any]) -> Mapping[str, ProcessUsage]:
-    """The usage of the node's processes, by name."""
-    found: Mapping[str, ProcessUsage] = info.get("processes", {})
     return found

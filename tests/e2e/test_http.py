@@ -51,6 +51,9 @@ def test_a_node_shows_itself(web: tuple[Node, int]) -> None:
     assert [member["id"] for member in shown["members"]] == [node.nid]
     metrics = ask(port, "/metrics")[1]
     assert 'pyraft_commands_total{command="set"} 1.0' in metrics
+    for name in ("serving", "consensus"):
+        assert float(metrics.split(f'pyraft_memory_bytes{{process="{name}"}}')[1].split()[0]) > 1e7
+        assert float(metrics.split(f'pyraft_cpu_seconds_total{{process="{name}"}}')[1].split()[0])
     assert "secret" not in metrics + text
     policy = headers["content-security-policy"]
     assert "default-src 'none'" in policy and "unsafe" not in policy

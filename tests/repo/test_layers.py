@@ -126,7 +126,7 @@ ENTRY_POINTS = {
 ON_DEMAND = (
     "pyraft_fast._server.shared_node", "pyraft_fast._server.web", "pyraft_fast._server.zookeeper",
     "pyraft_fast._server.groups.launcher", "pyraft_fast._tools", "pyraft_fast.client",
-    "pyraft_fast.testing", "aiohttp", "prometheus_client",
+    "pyraft_fast.testing", "aiohttp", "prometheus_client", "psutil",
 )  # fmt: skip
 PLAIN_NODE = """
 import sys
@@ -250,6 +250,20 @@ def test_a_plain_node_loads_no_optional_part(tmp_path: Path) -> None:
     loaded = subprocess.check_output(words, cwd=ROOT, text=True).split()
     assert "pyraft_fast._server.apply.applier" in loaded
     assert not [name for name in loaded if name.startswith(ON_DEMAND)]
+
+
+def test_consensus_and_clients_load_no_library_of_the_tools() -> None:
+    """The filter makes our lazy imports eager, since they could load such a library later."""
+    names = [name for name in NAMES if name.startswith(("_consensus", "client"))]
+    code = (
+        "import importlib, sys\n"
+        "sys.set_lazy_imports_filter(lambda importer, *_: not importer.startswith('pyraft_fast'))\n"
+        f"for name in {names}: importlib.import_module('pyraft_fast.' + name)\n"
+        "print(*sys.modules)\n"
+    )
+    loaded = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
+    assert "pyraft_fast._consensus.driver" in loaded
+    assert not {"psutil", "rich", "threadpoolctl"} & {*loaded}
 
 
 def test_a_replica_knows_neither_its_front_nor_sockets() -> None:

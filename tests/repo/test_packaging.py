@@ -99,7 +99,7 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
     assert {name for name in names if name.endswith(".lua")} == libraries
     required = re.findall(r"^Requires-Dist: ([A-Za-z0-9_-]+)[^;\n]*(?:;.*)?$", metadata, re.M)
     runtime = {r for r in required if not re.search(rf"Requires-Dist: {r}.*extra ==", metadata)}
-    expected = "aiohttp lupa msgpack msgspec prometheus-client tzdata uvloop"
+    expected = "aiohttp lupa msgpack msgspec prometheus-client psutil tzdata uvloop"
     assert runtime == {*expected.split()}, "no client, no build tool"
 
 

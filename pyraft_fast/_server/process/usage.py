@@ -1,4 +1,4 @@
-"""A node's figures for monitoring beyond INFO: its processes, disk and certificates.
+"""A node's figures for monitoring beyond INFO: its commands, disk and certificates.
 
 The status page, the metrics and the probes (`_server.web`) run in another thread. They get these
 figures through `EngineStatus.observe`, which calls `gather` in the serving thread.
@@ -7,7 +7,7 @@ figures through `EngineStatus.observe`, which calls `gather` in the serving thre
 import os
 import time
 from collections.abc import Container, Iterable, Mapping
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import Table
@@ -22,28 +22,7 @@ from pyraft_fast._server.process.service import NodeService
 logger = get_logger(__name__)
 
 _FAILED: Final[set[str]] = set()  # the services whose failure we have warned of
-TICKS: Final = os.sysconf("SC_CLK_TCK")
-PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 REACHED_MS_MAX: Final = 5000  # since the last contact with a member
-CPU_AT, RSS_AT = 11, 21  # fields of /proc/PID/stat, counted after the name
-
-
-class Usage(NamedTuple):
-    """The resource usage of a process."""
-
-    cpu_seconds: float
-    memory_bytes: int
-
-
-def usage_of(pid: int) -> Usage:
-    """Read a process's usage. Returns zeros if it does not exist."""
-    try:
-        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
-            fields = file.read().rpartition(")")[2].split()
-        spent = int(fields[CPU_AT]) + int(fields[CPU_AT + 1])  # user and system time
-        return Usage(spent / TICKS, int(fields[RSS_AT]) * PAGE_BYTES)
-    except OSError, ValueError, IndexError:
-        return Usage(0.0, 0)
 
 
 class ReportingService(Protocol):
@@ -85,10 +64,6 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         # These describe the credentials for links between nodes, and the certificate for clients.
         credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
         evicts=settings.eviction != NO_EVICTION,
-        processes={
-            "serving": usage_of(os.getpid()),
-            "consensus": usage_of(found["consensus_pid"]),
-        },
         # (keys, keys that expire) for database 0, and for all others that have data.
         databases={
             str(store.number): (len(store.data), len(store.deadlines))

@@ -16,8 +16,8 @@ from pyraft_fast._output.statistics import (
     command_stats,
     machine_write_times,
     other_stats,
-    processes,
 )
+from pyraft_fast._server.web.processes import processes
 from pyraft_fast._version import VERSION
 from pyraft_fast.errors import RaftException
 

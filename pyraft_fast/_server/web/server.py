@@ -15,6 +15,7 @@ import asyncio
 import base64
 import ipaddress
 import json
+import os
 import socket
 import threading
 import time
@@ -38,6 +39,7 @@ from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
 from pyraft_fast._server.web.key_search import PAGE_KEYS, find_keys
 from pyraft_fast._server.web.metrics import expose
+from pyraft_fast._server.web.processes import usage_of
 from pyraft_fast._server.web.public import public_figures
 from pyraft_fast._server.web.view import errors_of, status_of
 from pyraft_fast.errors import CommandError, printable
@@ -337,6 +339,8 @@ class Web:
     async def _ask(self) -> None:
         info = await value_of(self._node.observe())
         if isinstance(info, dict):
+            pids = {"serving": os.getpid(), "consensus": info["consensus_pid"]}
+            info["processes"] = {name: usage_of(pid) for name, pid in pids.items()}
             self._private_info, self._info = info, public_figures(info)
             self._taken = time.monotonic()
 

@@ -8,11 +8,11 @@ from pyraft_fast._output.statistics import (
     Histogram,
     command_stats,
     machine_write_times,
-    processes,
 )
 from pyraft_fast._server.web.health import Health, health_of
 from pyraft_fast._server.web.history import SampleHistory
 from pyraft_fast._server.web.members import members_of
+from pyraft_fast._server.web.processes import processes
 from pyraft_fast._server.web.public import SUMMARIES
 from pyraft_fast._version import VERSION
 

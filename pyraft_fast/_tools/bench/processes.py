@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
+import psutil
+
 from pyraft_fast._config.files.environment import SECRETS, VARIABLES
 from pyraft_fast._tools.bench.protocols import LOOPBACK, TIMEOUT_SECONDS
 
@@ -130,15 +132,6 @@ def memory_bytes(pids: Iterable[int]) -> int:
     """Return the memory of some processes as PSS, which counts shared pages only once."""
     total = 0
     for pid in pids:
-        with contextlib.suppress(ProcessLookupError, FileNotFoundError):
-            total += _field_bytes(f"/proc/{pid}/smaps_rollup", "\nPss:")
+        with contextlib.suppress(psutil.Error):
+            total += getattr(psutil.Process(pid).memory_full_info(), "pss", 0)  # only on Linux
     return total
-
-
-def available_bytes() -> int:
-    """Return the memory that programs could still get."""
-    return _field_bytes("/proc/meminfo", "\nMemAvailable:")
-
-
-def _field_bytes(path: str, label: str) -> int:
-    return int(Path(path).read_text().partition(label)[2].split()[0]) * 1024

@@ -6,7 +6,6 @@ import itertools
 import json
 import os
 import platform
-import sys
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final
@@ -44,7 +43,7 @@ def machine() -> str:
     return (
         f"pyraft-fast {VERSION}, Python {platform.python_version()} ({platform.python_compiler()}),"
         f" Linux {platform.release()} on {platform.machine()},"
-        f" {_core_count()} processors"
+        f" {os.process_cpu_count()} processors"
     )
 
 
@@ -159,9 +158,3 @@ def as_html(session: Session, command: str) -> str:
         f"<body><h1>pyraft-fast bench</h1><table>{''.join(lines)}</table>\n"
         f"<pre>{html.escape(as_markdown(session, command))}</pre></body></html>\n"
     )
-
-
-def _core_count() -> int:
-    if sys.platform != "linux":
-        return os.cpu_count() or 1
-    return len(os.sched_getaffinity(0))

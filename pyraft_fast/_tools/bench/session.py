@@ -11,8 +11,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, TextIO
 
+import psutil
+
 from pyraft_fast._tools.bench.generator import Run
-from pyraft_fast._tools.bench.processes import CpuMeter, available_bytes
+from pyraft_fast._tools.bench.processes import CpuMeter
 from pyraft_fast._tools.bench.servers import FAILURES, Cluster, Server, make_server
 
 PEERS: Final = (
@@ -83,7 +85,7 @@ class Session:
 
     def has_memory_for(self, keys: int) -> bool:
         """Whether that many keys, counted over all nodes, fit in memory. If not, add a note."""
-        fits = keys * KEY_BYTES_MAX <= available_bytes()
+        fits = keys * KEY_BYTES_MAX <= psutil.virtual_memory().available
         if not fits:
             self.note(f"{self.suite}: there is too little free memory for {keys:,} keys")
         return fits

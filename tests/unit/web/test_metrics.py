@@ -14,8 +14,8 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Times
-from pyraft_fast._server.process.usage import Usage
 from pyraft_fast._server.web.metrics import HISTOGRAM, MEASURES, expose
+from pyraft_fast._server.web.processes import Usage
 from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
 from tests import ROOT
 
