@@ -33,7 +33,6 @@ A name is public if the API reference (docs/api.md) lists it. All others may cha
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._legacy import module_paths
 from pyraft_fast._version import VERSION as __version__
 
 if TYPE_CHECKING:
@@ -82,8 +81,6 @@ _EXPORTS = {
 _HOMES = {name: home for home, names in _EXPORTS.items() for name in names}
 _NAMES = {"Node": "RaftNode"}  # aliases
 _MODULES = ("raft", "resp")
-
-module_paths.install()
 
 if not TYPE_CHECKING:  # hidden from type checkers, so that they catch misspelled names
 

@@ -21,12 +21,7 @@ from random import Random
 from typing import Any, Concatenate
 
 from pyraft_fast._calling.commands import CommandCall
-from pyraft_fast._calling.methods import (  # noqa: F401  # Calls and OrderedSender were released
-    Calls,
-    MachineCalls,
-    OrderedSender,
-    Waiting,
-)
+from pyraft_fast._calling.methods import MachineCalls, OrderedSender, Waiting
 from pyraft_fast._calling.operation import TIMEOUT_SECONDS
 from pyraft_fast._calling.program import ProgramSender, RetryingCalls
 from pyraft_fast._commands.acl.catalogue import Catalogue

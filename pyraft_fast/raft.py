@@ -26,12 +26,8 @@ from pyraft_fast._commands.handlers.signatures import Handlers, Key, read_handle
 from pyraft_fast._commands.noop import idle
 from pyraft_fast._commands.versions import version
 from pyraft_fast._config.flags import NodeParser
-from pyraft_fast._config.settings import SETTINGS, Setting, Settings  # noqa: F401  # released
-from pyraft_fast._node.command_line import (  # noqa: F401  # the unused names were released here
-    ATTRIBUTES,
-    SECTIONS,
-    VARIABLES,
-    add_default_flags,
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._node.command_line import (
     flags_in,
     is_described,
     launch_if_grouped,
@@ -40,11 +36,9 @@ from pyraft_fast._node.command_line import (  # noqa: F401  # the unused names w
 )
 from pyraft_fast._node.deferred import DeferredNode
 from pyraft_fast._node.forgotten_variable import advice_on_variable
-from pyraft_fast._node.log_format import LineFormatter, configure_logging  # noqa: F401  # released
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import locked_if_free
 from pyraft_fast._storage.manifest import forget_log
-from pyraft_fast._version import VERSION  # noqa: F401  # released
 from pyraft_fast.common import (
     CONF_LOG_FILE_MAX,
     CONF_LOG_MAX,
@@ -60,7 +54,6 @@ from pyraft_fast.common import (
     bytes_to_str,
     intcast,
 )
-from pyraft_fast.errors import ConfigError  # noqa: F401  # released
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
 from pyraft_fast.protocol.replies import with_booleans

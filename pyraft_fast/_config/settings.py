@@ -691,11 +691,6 @@ class Settings:
         "node has the data, and may change them",
         default=False,
     )
-    check_machines: bool = _setting(
-        "--check-machines",
-        "has no effect; writes of typed machines need not be deterministic",
-        default=False,
-    )
 
     protected: bool = _setting(
         "--protected",

@@ -1,1 +1,1 @@
-"""Code that only earlier releases need: their agreement levels, logs and module paths."""
+"""Code that only earlier releases need: their agreement levels and logs."""

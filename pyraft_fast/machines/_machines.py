@@ -80,7 +80,6 @@ class Machines:
     def __init__(
         self,
         node: MachineHost,
-        is_checked: bool = False,  # a released parameter, which has no effect
         in_direct_read: Callable[[], bool] = bool,
         cluster: Callable[[], int] = int,
         is_drill: bool = False,

@@ -23,7 +23,7 @@ from pyraft_fast._commands.admin import (
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.data import eviction, once, pubsub
 from pyraft_fast._commands.spec import ADMIN, Commands
-from pyraft_fast._store.words import Words, alone, integer  # noqa: F401  # released names
+from pyraft_fast._store.words import Words
 from pyraft_fast._version import VERSION
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status, Verbatim

@@ -1,6 +1,5 @@
 """`@idle`, which lets a write handler answer without the log if it would change nothing."""
 
-from pyraft_fast._commands.noop import idle, missing, nothing
-from pyraft_fast._commands.spec import mark
+from pyraft_fast._commands.noop import idle
 
-__all__ = ["idle", "mark", "missing", "nothing"]
+__all__ = ["idle"]

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import RaftNode, raft
+from pyraft_fast import RaftNode
+from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast._server import callbacks
 from pyraft_fast._store.agreement import Agreement
 from pyraft_fast._store.value_check import writing
@@ -82,7 +83,7 @@ def test_below_level_5_handlers_see_what_older_nodes_see(tmp_path: Path) -> None
 
 
 def test_the_log_level_may_be_in_capitals() -> None:
-    raft.add_default_flags(parser := argparse.ArgumentParser())
+    add_default_flags(parser := argparse.ArgumentParser())
     assert parser.parse_args(["-loglevel", "DEBUG"]).loglevel == "debug"
 
 

@@ -54,7 +54,6 @@ def test_no_module_is_an_orphan() -> None:
     """Every module is imported somewhere, or is an entry point."""
     entries = {"__main__", "__init__", "run_raft", "resp", "log", "raft", "proxy"}
     entries |= {"growth", "idle", "storage", "waiting"}  # public paths of private modules
-    entries |= {"purity"}  # programs of earlier releases import it
     entries |= {
         "quota_node",
         "shop",

@@ -66,6 +66,6 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     ],
 }
 SWITCHES = {
-    "observer", "overwrite_peer", "accept_changes", "check_machines", "protected", "tls_cluster",
+    "observer", "overwrite_peer", "accept_changes", "protected", "tls_cluster",
     "accept_unproven", "dedicated", "drill",
 }  # fmt: skip

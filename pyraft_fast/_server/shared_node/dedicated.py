@@ -35,10 +35,10 @@ POLL_SECONDS: Final = 0.1
 END_SECONDS_MAX: Final = 10.0  # for a process that is not needed, before it is killed
 READ_BYTES: Final = 64 * 1024
 # The new process needs the worker's `sys.path` before it can import pyraft_fast.
-# After a reload it may run an older release, so this is the path that all releases know.
+# After a reload it may run the previous or the next release, which must both have this module.
 SCRIPT: Final = (
     f"import os, sys; sys.path[:] = os.environ.pop({PATH_VARIABLE!r}).split(os.pathsep); "
-    "from pyraft_fast._server.relay.dedicated_main import main; main()"
+    "from pyraft_fast._server.shared_node.dedicated_main import main; main()"
 )
 
 

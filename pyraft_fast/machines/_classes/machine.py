@@ -72,9 +72,6 @@ class NothingYet(BaseException):
         self.line = line
 
 
-Work = MachineTransaction  # a released name, which programs may import
-
-
 def with_fresh_defaults[R](method: Callable[..., R]) -> Callable[..., R]:
     """Give each call its own copy of a default such as `[]`, which must not outlast the command.
 

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary, ref
 
 from pyraft_fast._base.limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
-from pyraft_fast.errors import ConfigError, InvalidCursor
+from pyraft_fast.errors import InvalidCursor
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.state_fields import VERSION
@@ -38,19 +38,15 @@ class Position(NamedTuple):
         return f"{self.cluster:016x}-{self.entry}-{self.place}"
 
 
-class InvalidPosition(InvalidCursor, ConfigError):
-    """A position is malformed. It is also a ConfigError, because released programs catch that."""
-
-
 def read_position(position: Position | str) -> Position:
-    """Parse the position that a reader resumes from. Raises InvalidPosition."""
+    """Parse the position that a reader resumes from. Raises InvalidCursor."""
     try:
         if isinstance(position, str):
             cluster, entry, place = position.split("-")
             return Position(int(cluster, 16), int(entry), int(place))
         return Position(*map(int, position))
     except TypeError, ValueError, OverflowError:
-        raise InvalidPosition(
+        raise InvalidCursor(
             f"{position!r:.100} is not a position: pass the `position` of a change, or its text"
         ) from None
 

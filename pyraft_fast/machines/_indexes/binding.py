@@ -4,7 +4,7 @@
 which has the entries, and remembers the warnings that it has logged.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
 
@@ -13,7 +13,6 @@ from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._indexes.entries import Entries, Layout, count_equal, fields_of_bound
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._indexes.layers import TOP
-from pyraft_fast.machines._indexes.query import Query
 from pyraft_fast.machines._state.tables import StoredDict
 
 logger = get_logger(__name__)
@@ -98,29 +97,6 @@ class IndexBinding:
                     raise TypeError(f"this range would miss items, because {problem}")
                 if not isinstance(value, str):
                     self._warn(f"asks for a range, but {problem}")
-
-    def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
-        """Return the names of the items within the bounds.
-
-        This and the next four methods stay because release 0.3 offers them.
-        """
-        return Query(self.indexer, self.entries, low, high, ()).names(reverse, limit, 0)
-
-    def count(self, low: Any, high: Any) -> int:
-        """How many items lie within the bounds."""
-        return Query(self.indexer, self.entries, low, high, ()).count()
-
-    def start(self) -> None:
-        """Begin to build the table's indexes."""
-        self.indexer.start()
-
-    def stop(self) -> None:
-        """Empty the table's indexes, and stop following it."""
-        self.indexer.stop()
-
-    def update(self, names: Iterable[str]) -> None:
-        """Follow a change to these items in the store."""
-        self.indexer.update(names)
 
     def duplicates(self) -> Iterator[tuple[Any, Any]]:
         """Yield the keys of neighbouring items with equal fields. Call it inside a command.

@@ -183,11 +183,6 @@ class Entries:
         self.bit = 0  # stands for it in a `FieldWatch`
         self.in_flight: Layer | None = None  # the changes in flight, as of a write's last query
 
-    def extend(self, entries: list[bytes]) -> None:
-        """Add entries. This remains for programs that were written for pyraft-fast 0.5."""
-        for entry in entries:
-            self.sorted.add(entry)
-
     def take(
         self, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
     ) -> list[bytes]:

@@ -7,21 +7,16 @@ copy that is bound to that node's table. Its methods each build one `Query`, whi
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
-from pyraft_fast.errors import CommandError as CommandError  # earlier releases offered it here
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.binding import IndexBinding
 from pyraft_fast.machines._indexes.entries import BY_KEY, Layout
-from pyraft_fast.machines._indexes.entries import Entries as Entries  # a released name
 from pyraft_fast.machines._indexes.query import Query
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 
 type Where[V] = Callable[[V], object] | None
-# We use neither name. They are here for programs that import them.
-SHARDS: Final = 61
-Order = IndexBinding
 
 
 @dataclass

@@ -15,7 +15,6 @@ comes later for captured changes.
 
 import decimal
 from collections.abc import Callable
-from operator import attrgetter
 from threading import get_ident
 from typing import Any
 
@@ -46,11 +45,6 @@ def _unreadable(command: str, item: str, error: Exception) -> Exception:
         f"'{command}' was not executed: {item} has a value that only another release of this "
         f"program can read ({explained(error)})"
     )
-
-
-def _alias(name: str) -> Any:
-    """Return a property that gets and sets the attribute `name`."""
-    return property(attrgetter(name), lambda self, value: setattr(self, name, value))
 
 
 class MachineTransaction:
@@ -139,13 +133,6 @@ class MachineTransaction:
         # These are attributes so that `_legacy` can replace them while it replays an old log.
         self.refuse_nested = _refuse_nested
         self.unreadable = _unreadable
-
-    # Earlier releases had these names, which programs may use.
-    notes = _alias("tracker")
-    looks = _alias("read_set")
-    parts = _alias("write_sets")
-    views = _alias("derived_views")
-    waited = _alias("pending_exception")
 
     def adopt_decimals(self) -> None:
         """From now on, give every command a copy of this thread's decimal context.

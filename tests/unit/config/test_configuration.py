@@ -14,6 +14,7 @@ from pyraft_fast._config.files.directives import OWN, SHORT_FLAGS
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._config.settings import SETTINGS, Settings
 from pyraft_fast._config.syntax import read_directives
+from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast._server.groups.launcher import flags_of
 from pyraft_fast.errors import ConfigError
 from tests.support.setting_values import GOOD, SWITCHES
@@ -72,7 +73,7 @@ def test_a_file_in_another_encoding_is_refused(tmp_path: Path, encoding: str, li
 
 def test_every_flag_has_a_directive(load: Load) -> None:
     parser = argparse.ArgumentParser(add_help=False)
-    raft.add_default_flags(parser)
+    add_default_flags(parser)
     flags = {action.option_strings[0] for action in parser._actions} - {"--config", "--version"}
     assert {SHORT_FLAGS.get(flag, flag[2:]) for flag in flags} <= OWN.keys()
     start = f"address 127.0.0.1:5010\nprotected-mode no\n{TLS}"

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import raft
+from pyraft_fast._config.files.environment import SECRETS
 from pyraft_fast._config.passwords import read_password_file, read_password_variable
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
@@ -79,10 +80,10 @@ def test_a_file_without_a_password_is_named(tmp_path: Path, data: bytes, said: s
         read_password_file(str(tmp_path / "word"))
 
 
-@pytest.mark.parametrize("variable", raft.VARIABLES)
+@pytest.mark.parametrize("variable", SECRETS)
 def test_a_secret_may_come_from_a_variable(monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
     monkeypatch.setenv(variable, WORD)
-    assert getattr(settings(), raft.VARIABLES[variable][0]) == WORD
+    assert getattr(settings(), SECRETS[variable][0]) == WORD
     monkeypatch.setenv(variable, "\n")
     with pytest.raises(SystemExit):
         settings()

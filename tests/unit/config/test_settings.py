@@ -15,6 +15,7 @@ import pytest
 from pyraft_fast import RaftNode, raft
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._config.settings import SETTINGS, Settings
+from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast.errors import CommandError, ConfigError
 from tests import ROOT
 from tests.support.setting_values import GOOD, SWITCHES
@@ -77,7 +78,7 @@ def test_every_setting_is_tried_here() -> None:
 def parse(name: str, text: str) -> argparse.Namespace:
     """Parse one flag as the command line does."""
     parser = argparse.ArgumentParser()
-    raft.add_default_flags(parser)
+    add_default_flags(parser)
     return parser.parse_args(["-a", "127.0.0.1:5010", SETTINGS[name].flag, text])
 
 
@@ -217,7 +218,7 @@ def test_arguments_that_do_not_exist_are_named() -> None:
 def page_as_it_should_be() -> str:
     """The page, with a table of flags for each section of --help."""
     parser = argparse.ArgumentParser(add_help=False)
-    raft.add_default_flags(parser)
+    add_default_flags(parser)
     lines = [PAGE.read_text().partition("\n\n## The node and its cluster")[0]]
     for section in parser._action_groups:
         if section._group_actions:

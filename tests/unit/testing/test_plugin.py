@@ -21,7 +21,7 @@ import sys
 
 def test_nothing_is_imported_for_it():
     ours = {name for name in sys.modules if name.partition(".")[0] == "pyraft_fast"}
-    names = "pyraft_fast _legacy _legacy.module_paths _version testing testing.plugin".split()
+    names = "pyraft_fast _version testing testing.plugin".split()
     assert ours == {names[0], *(f"pyraft_fast.{name}" for name in names[1:])}
     assert not {"uvloop", "lupa", "hypothesis", "msgspec"} & {*sys.modules}
 """

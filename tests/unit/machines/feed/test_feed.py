@@ -14,7 +14,7 @@ from pyraft_fast import Machine, Node, write
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._store.agreement import Agreement, HandlerVersion
-from pyraft_fast.errors import ConfigError, TryAgain, Uncertain
+from pyraft_fast.errors import ConfigError, InvalidCursor, TryAgain, Uncertain
 from pyraft_fast.machines._changes import Change, Changes
 from pyraft_fast.machines._feed import feed as feeds
 from pyraft_fast.machines._feed.feed import Feed, Position, read_position
@@ -161,7 +161,7 @@ def test_a_position_goes_on_where_it_stopped(world: FeedNode) -> None:
     elsewhere = everything[-1].position._replace(cluster=1)
     assert next(world.changes(elsewhere)).field is None
     for wrong in ("", "1-2", "x-1-1", (1, 2), 7):
-        with pytest.raises(ConfigError, match="not a position"):
+        with pytest.raises(InvalidCursor, match="not a position"):
             read_position(wrong)  # type: ignore[arg-type]
 
 

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._node.log_format import LineFormatter
 from pyraft_fast._server.process import log_output
 from pyraft_fast._server.web.metrics import expose
 from pyraft_fast.errors import RaftException
-from pyraft_fast.raft import LineFormatter
 from tests.unit.server.fake import running
 
 
