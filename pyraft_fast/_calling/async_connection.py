@@ -43,7 +43,6 @@ class AsyncConnection(asyncio.BufferedProtocol):
         self.member = member
         self.cluster: object = None  # the cluster that the client's handshake has identified
         self.is_open = True
-        self.is_packed = False  # see `expect_packed`
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever
         self._silence_allowed_until = 0.0  # silence is no failure before this time
         self._parser = ReplyParser(text=True)
@@ -75,7 +74,6 @@ class AsyncConnection(asyncio.BufferedProtocol):
         Call this only while no reply is pending, since it discards the bytes that are not yet
         parsed.
         """
-        self.is_packed = True
         self._parser = ReplyParser(text=False)
 
     def ask(self, data: bytes, count: int = 1) -> list[asyncio.Future[Any]]:

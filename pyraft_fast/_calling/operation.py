@@ -42,8 +42,6 @@ from pyraft_fast.errors import (
     SURELY_NOT,
     ClusterDown,
     Forgotten,
-    NoPerm,
-    OutOfMemory,
     RaftException,
     TooLate,
     Uncertain,
@@ -65,9 +63,8 @@ PAUSE_SECONDS_MAX: Final = 0.5
 # The longest pause while no process has the node. It is short, since a check sends no request.
 TAKEOVER_PAUSE_SECONDS: Final = 0.05
 # A probe that gets one of these has not found a stored answer. Forgotten means that the cluster has
-# discarded it. The last two come from nodes of release 0.7, which check a probe's memory and
-# permissions like those of any other write.
-NOT_STORED: Final = (TooLate, Forgotten, OutOfMemory, NoPerm)
+# discarded it.
+NOT_STORED: Final = (TooLate, Forgotten)
 
 
 class CommandKind(NamedTuple):

@@ -179,10 +179,3 @@ def add_command_hash(wrapped: list[Any]) -> None:
 def wrap_answer(value: object) -> dict[str, object]:
     """The reply to a session that keeps types, on a connection that carries only RESP."""
     return {_KEEPS_TYPES: value}
-
-
-def unwrap_answer(reply: object) -> object:
-    """The reverse. A write that needed no log entry has answered without the wrapper."""
-    if isinstance(reply, dict) and list(reply) == [_KEEPS_TYPES]:
-        return reply[_KEEPS_TYPES]
-    return reply

@@ -17,8 +17,8 @@ Here each word is one address, and "--" does not answer:
     new  --   --                     follow only after `recover`: this may be a mere outage
     new  old  --                     stay: a staging copy may have got a member's address
 
-A wiped development cluster names no ancestors, and neither does a node of release 0.9. Clients
-follow those when most of their addresses lead there, unless their own cluster still serves.
+A wiped development cluster names no ancestors. Clients follow it when most of their addresses lead
+there, unless their own cluster still serves.
 
 Nothing here does I/O. `_census` asks the nodes, and passes in their answers as a `Census`.
 """
@@ -44,14 +44,14 @@ class NodeIdentity(NamedTuple):
     group: str  # the id of the node's own Raft cluster; without groups, it equals `cluster`
     nid: str  # the node's id
     member_count: int
-    is_serving: bool = False  # it knows a leader; always False if read from INFO
+    is_serving: bool = False  # it knows a leader
     ancestors: tuple[str, ...] = ()  # the Raft clusters that `group` was made from
     replaced: tuple[str, ...] = ()  # those of them that an operator has given up, with `recover`
     first_group: str = ""  # the id of group 0's Raft cluster, if the node has groups and knows it
 
     @classmethod
     def from_hello(cls, reply: Any) -> NodeIdentity | None:
-        """Read the reply to `IDENTIFY`. None if the node has no cluster, or does not say."""
+        """Read the reply to `IDENTIFY`. None if the node has no cluster, or has refused."""
         if not isinstance(reply, dict) or not reply.get("cluster"):
             return None
         ancestors = tuple(reply.get("ancestors", ()))  # the oldest comes first
@@ -68,20 +68,6 @@ class NodeIdentity(NamedTuple):
             replaced=tuple(f"{one:016x}" for one in replaced),
             first_group=reply.get("first_group", ""),
         )
-
-    @classmethod
-    def from_info(cls, text: str) -> NodeIdentity | None:
-        """Read the INFO of a node of release 0.8, which does not understand `IDENTIFY`.
-
-        Returns None if the node has no cluster yet. The same goes for a sharded cluster, since INFO
-        names only the node's own group.
-        """
-        info = dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
-        number = int(info.get("raft_cluster_id") or 0)
-        if not number or info.get("cluster_enabled") == "1":
-            return None
-        cluster = f"{number:016x}"  # INFO has the id in decimal, and IDENTIFY in hexadecimal
-        return cls(cluster, cluster, info["raft_node_id"], len(info["raft_voters"].split(",")))
 
 
 type Census = Mapping[Address, NodeIdentity]  # the nodes that have answered
@@ -142,10 +128,6 @@ class ClusterBinding:
 
     def __init__(self, *ids: str, is_fixed: bool = False) -> None:
         self.cluster = KnownCluster(*ids)
-
-        # INFO identifies nodes of release 0.8. We stop asking once our user is denied that command,
-        # because each denial shows up in the node's ACL LOG.
-        self.may_ask_info = True
         self._is_fixed = is_fixed
         self._warned: dict[Address, str] = {}  # the foreign cluster last reported at each address
 

@@ -12,14 +12,14 @@ import queue
 import threading
 import time
 from collections.abc import Collection, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client._binding import IDENTIFY, Census, KnownCluster, NodeIdentity, majority
 from pyraft_fast.client._rules import ClusterState, is_login_refused
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import NoPerm, ReplyError, TryAgain
+from pyraft_fast.errors import ReplyError, TryAgain
 
 # How long to wait for silent addresses, if those that have answered are no majority.
 START_SECONDS: Final = 0.5  # when a new client chooses its cluster
@@ -45,10 +45,7 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
             raise TryAgain("it refuses the login, which other members accept")
         return binding.cluster  # the caller goes on to raise the login's error
 
-    # The handshake of release 0.8 has no identity, so `identify` asks again, and tries INFO.
-    node = state.identity_in(replies) or identify(state, member)
-    if node is None:  # an earlier release may be unable to say, so we have to trust it
-        return binding.cluster
+    node = cast(NodeIdentity, state.identity_in(replies))  # `recognize` has seen that it has one
 
     # A new client chooses its cluster now. Any other checks whether its cluster was replaced.
     if not binding.cluster.ids:
@@ -116,22 +113,9 @@ def take_census(
 def identify(state: ClusterState, address: Address) -> NodeIdentity | None:
     """Ask one node for its identity, which works even without a leader. Raises OSError.
 
-    Returns None if the node refuses the login, has no cluster, or does not say.
+    Returns None if the node refuses the login, or has no cluster.
     """
     with contextlib.closing(ServerConnection(address, ANSWER_SECONDS, state.context)) as connection:
         connection.send(encode_command(state.login) + encode_command(IDENTIFY))
         login, reply = connection.receive(2)
-        if isinstance(login, ReplyError):
-            return None
-        if not isinstance(reply, ReplyError):
-            return NodeIdentity.from_hello(reply)
-        if not state.binding.may_ask_info:
-            return None
-
-        # Release 0.8 does not understand IDENTIFY, but its INFO has the cluster's id.
-        connection.send(encode_command(["INFO", "raft", "cluster"]))
-        (reply,) = connection.receive(1)
-    if isinstance(reply, ReplyError):
-        state.binding.may_ask_info = reply.code != NoPerm.code
-        return None
-    return NodeIdentity.from_info(str(reply))
+    return None if isinstance(login, ReplyError) else NodeIdentity.from_hello(reply)

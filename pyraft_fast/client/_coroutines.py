@@ -137,11 +137,10 @@ class Attempt:
     once, where a real future would run its callbacks in the loop's next iteration.
     """
 
-    __slots__ = ("_call", "_is_packed")
+    __slots__ = ("_call",)
 
-    def __init__(self, call: ClientCall, is_packed: bool) -> None:
+    def __init__(self, call: ClientCall) -> None:
         self._call = call
-        self._is_packed = is_packed
 
     def done(self) -> bool:
         """Return False, since a connection drops the reply for a future that is done.
@@ -152,7 +151,7 @@ class Attempt:
         return False
 
     def set_result(self, reply: Any, /) -> None:
-        value = self._call.operation.read(reply, self._is_packed)
+        value = self._call.operation.read(reply)
         if isinstance(value, BaseException):
             self._call.failed(value)
         else:
@@ -276,8 +275,8 @@ class ClusterSender(Sender):
 
         try:
             call.operation.enter(connection.cluster)
-            frame = call.operation.frame(time.monotonic(), connection.is_packed)
-            connection.send(frame, Attempt(call, connection.is_packed))
+            frame = call.operation.frame(time.monotonic())
+            connection.send(frame, Attempt(call))
 
             if call.operation.is_slow:
                 connection.allow_silence(call.operation.left(time.monotonic()))
@@ -310,12 +309,12 @@ class ClusterSender(Sender):
             call.failed(error)
             return
 
-        attempt = Attempt(call, connection.is_packed)
+        attempt = Attempt(call)
         try:
             if not call.may_send():
                 return
             operation.enter(connection.cluster)
-            answer = connection.ask(operation.frame(time.monotonic(), connection.is_packed))[0]
+            answer = connection.ask(operation.frame(time.monotonic()))[0]
 
             # Silence may mean that there is no item yet, or that the node is dead. A second
             # connection tells which. The command's timeout restarts while the node serves.
@@ -326,9 +325,7 @@ class ClusterSender(Sender):
             reply = answer.result()
         except OSError as error:
             attempt.set_exception(error)
-        except CommandError as error:
-            # `frame` has refused the command. It is too large, or the node takes no packed calls
-            # and an argument would not survive as text.
+        except CommandError as error:  # from `frame`: it is too large, or cannot be encoded
             call.failed(error)
         else:
             attempt.set_result(reply)
@@ -408,7 +405,8 @@ class ClusterSender(Sender):
             if connection.cluster is None:
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)
 
-            if group.finish_handshake(member, replies, sent, received):
+            group.finish_handshake(member, replies, sent, received)
+            if is_for_calls:
                 connection.expect_packed()
         except BaseException:
             connection.close()

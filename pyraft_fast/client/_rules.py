@@ -36,7 +36,6 @@ from pyraft_fast._base.refusals import is_machine_redirection, redirection
 from pyraft_fast._calling.failures import failure_of, failures_with
 from pyraft_fast._calling.operation import READ, CommandKind, Operation
 from pyraft_fast._calling.sessions import ClusterClock, Sessions, end_session_commands
-from pyraft_fast._commands.envelope import unwrap_answer
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._output.loggers import get_logger
@@ -49,7 +48,7 @@ from pyraft_fast.client._binding import (
     Sighting,
 )
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
-from pyraft_fast.client._typed import packed, written
+from pyraft_fast.client._typed import packed
 from pyraft_fast.errors import (
     CommandError,
     Moved,
@@ -240,9 +239,9 @@ class ClusterState:
     def recognize(self, member: Address, replies: Sequence[Any]) -> KnownCluster | None:
         """Return the client's cluster, or None if `_census.investigate` must judge this node.
 
-        The cluster is returned in three cases: the handshake shows that the node belongs to it, we
-        have no way to identify the node, or the handshake has an error that `finish_handshake` will
-        raise. A new client, whose cluster has no `ids` yet, may choose its cluster here.
+        The cluster is returned if the handshake shows that the node belongs to it, or has an error
+        that `finish_handshake` will raise. A new client, whose cluster has no `ids` yet, may choose
+        its cluster here.
         """
         cluster = self.binding.cluster
 
@@ -252,13 +251,8 @@ class ClusterState:
         # A node that could not read the clock does not serve, so `finish_handshake` will reject it.
         # Its identity only matters to a client that already has a cluster to compare it with.
         node = self.identity_in(replies)
-        if isinstance(replies[CLOCK_REPLY], ReplyError) and not (node and cluster.ids):
+        if node is None or (isinstance(replies[CLOCK_REPLY], ReplyError) and not cluster.ids):
             return cluster
-
-        # A node of release 0.8 names its cluster only in INFO, which `investigate` asks for. If our
-        # user may not call INFO, we have to trust the node.
-        if node is None:
-            return None if self.binding.may_ask_info else cluster
 
         if not cluster.ids and self.is_undisputed(member, node, replies):
             self.binding.begin({member: node})
@@ -292,14 +286,10 @@ class ClusterState:
 
     def finish_handshake(
         self, member: Address, replies: Sequence[Any], sent: float, received: float
-    ) -> bool:
-        """Process the handshake's replies and timing. Raises RaftException if it was refused.
-
-        Returns whether the connection carries packed calls, which nodes of release 0.6 refuse.
-        """
-        count = len(self._handshake)
+    ) -> None:
+        """Process the handshake's replies and timing. Raises RaftException if it was refused."""
         self._check_mode(replies[LOGIN_REPLY])
-        self._raise_if_refused(replies[:count])
+        self._raise_if_refused(replies)
 
         self.kinds.clear()  # the program may have been upgraded
         is_right_group = True
@@ -319,7 +309,6 @@ class ClusterState:
         # A handshake does not put off the refresh, which also checks a given address. A client that
         # keeps opening connections for waiting calls would otherwise never do that.
         self._refresh_at = min(self._refresh_at, received + REFRESH_SECONDS)
-        return replies[count:] == ["OK"]  # the reply to PACKED, if we have sent that
 
     def claim_refresh(self, member: Address, now: float) -> Sequence[Address]:
         """Return the addresses with which a caller who uses `member` should repeat the handshake.
@@ -357,16 +346,15 @@ class ClusterState:
 
     def _raise_if_refused(self, replies: Sequence[Any]) -> None:
         """Raise the first error in a handshake, except for commands that we can do without."""
-        for words, reply in zip(self._handshake, replies, strict=True):
+        # Only a connection for calls has a reply to PACKED.
+        for words, reply in zip([*self._handshake, PACKED], replies, strict=False):
             if not isinstance(reply, ReplyError):
                 continue
             if words == SLOTS and reply.code == NoPerm.code:
                 self._warn_of_one_member()
                 continue
-            if words in (DETAILS, IDENTIFY):
-                continue  # an earlier release, or a user without that permission
-            if words == ["RAFT.CLOCK"] and reply.code == "ERR":
-                raise TryAgain("its release is too old for this client")
+            if words == DETAILS:
+                continue  # the user lacks that permission, and gets plain errors
             raise failure_of(reply, self.failures)
 
     def _learn_members(self, reply: Any) -> None:
@@ -546,41 +534,29 @@ class ClusterOperation(Operation):
                 self._session.until_ms = 0  # that cluster has its own clock
             self._sent_to = cluster
 
-    def frame(self, now: float, is_packed: bool = False) -> bytes:
-        """Encode an attempt. A write gets its session, number and deadline. Raises CommandError.
-
-        A call to a machine is encoded as text, by `written`, if its node has refused packed calls.
-        """
-        words = self.words
-        method = self.kind.method
-        if method is not None:
-            words = packed(words) if is_packed else written(method, words)
+    def frame(self, now: float) -> bytes:
+        """Encode an attempt. A write gets its session, number and deadline. Raises CommandError."""
+        words = self.words if self.kind.method is None else packed(self.words)
         return encode_checked([*self.envelope(now), *words])
 
-    def read(self, reply: Any, is_packed: bool = False) -> Any:
+    def read(self, reply: Any) -> Any:
         """Return the answer in a reply. An error is returned too, and must go to `failed`."""
         if isinstance(reply, ReplyError):
             return self._error_in(reply)
 
-        if is_packed:
-            method = self.kind.method
+        method = self.kind.method
+        if method is None:
+            return reply
 
-            # If the return type contains records such as dataclasses (`packs_answers`), and the
-            # msgpack is a list or a dict (`has_parts`), leave it packed. `client[Orders]` decodes
-            # it straight into that type, which is faster than building dicts first.
-            if method is not None and method.answer.traits.packs_answers and has_parts(reply):
-                return PackedAnswer(reply)
-            try:
-                return unpack_plain(reply)
-            except (TypeError, ValueError, RecursionError) as error:
-                return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
-
-        # This call was sent as text, but in one of the `typed_sessions`. The node marks the answers
-        # of such a session by wrapping them in a dict of one item (`wrap_answer`). A write that
-        # needed no log entry has no wrapper, so `unwrap_answer` accepts both forms.
-        if self.kind.method is not None and self.kind.is_write:
-            return unwrap_answer(reply)
-        return reply
+        # If the return type contains records such as dataclasses (`packs_answers`), and the msgpack
+        # is a list or a dict (`has_parts`), leave it packed. `client[Orders]` decodes it straight
+        # into that type, which is faster than building dicts first.
+        if method.answer.traits.packs_answers and has_parts(reply):
+            return PackedAnswer(reply)
+        try:
+            return unpack_plain(reply)
+        except (TypeError, ValueError, RecursionError) as error:
+            return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
 
     def _error_in(self, reply: ReplyError) -> RaftException:
         """Turn an error reply into an exception. A redirection also reroutes the next attempt."""

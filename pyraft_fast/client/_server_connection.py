@@ -27,7 +27,6 @@ class ServerConnection:
     ) -> None:
         self.member = member
         self.cluster: object = None  # a client stores the node's `KnownCluster` here
-        self.is_packed = False  # see `expect_packed`
         self._parser = ReplyParser(text=True) if parser is None else parser
 
         self._socket = socket.create_connection(member, seconds)
@@ -45,7 +44,6 @@ class ServerConnection:
 
     def expect_packed(self) -> None:
         """Stop decoding replies as text, because they will hold the msgpack of packed calls."""
-        self.is_packed = True
         self._parser = ReplyParser(text=False)
 
     def has_no_input(self) -> bool:

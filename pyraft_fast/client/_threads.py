@@ -240,13 +240,13 @@ class Client(BaseClient):
             connection.set_timeout(
                 left_seconds if operation.is_slow else min(self.silence, left_seconds)
             )
-            connection.send(operation.frame(now, connection.is_packed))
+            connection.send(operation.frame(now))
             reply = self._receive(group, connection, operation)
         except OSError as error:
             self._drop(connection)
             _raise_if_signalled(error)
             return error, True
-        except CommandError as error:  # it cannot be encoded for this node
+        except CommandError as error:  # it is too large, or cannot be encoded
             self._drop(connection)
             return error, False
         except BaseException:
@@ -262,7 +262,7 @@ class Client(BaseClient):
             for address in group.claim_refresh(connection.member, now):
                 seconds = min(REFRESH_WAIT_SECONDS, operation.left(time.monotonic()))
                 self._check_member(group, address, seconds)
-        return operation.read(reply, connection.is_packed), False
+        return operation.read(reply), False
 
     def _receive(
         self, group: ClusterState, connection: ServerConnection, operation: ClusterOperation
@@ -315,12 +315,12 @@ class Client(BaseClient):
             replies = connection.receive(count)
             received = time.monotonic()
 
-            # If the handshake does not show that this is our cluster, `investigate` asks other
-            # nodes. `finish_handshake` returns True if the node has agreed to packed calls.
+            # If the handshake does not show that this is our cluster, other nodes must be asked.
             connection.cluster = group.recognize(member, replies) or investigate(
                 group, member, replies
             )
-            if group.finish_handshake(member, replies, sent, received):
+            group.finish_handshake(member, replies, sent, received)
+            if is_for_calls:
                 connection.expect_packed()
         except BaseException:
             self._drop(connection)

@@ -15,7 +15,7 @@ from uuid import uuid4
 from msgspec.msgpack import decode
 
 from pyraft_fast import Index, Machine, Stored, Table, read, write
-from pyraft_fast._commands.envelope import session_name, unwrap_answer, wrap_answer
+from pyraft_fast._commands.envelope import session_name, wrap_answer
 from pyraft_fast._store.rules import MOMENTS
 from pyraft_fast._store.words import raw
 from pyraft_fast.errors import RaftException
@@ -308,4 +308,6 @@ def _without_wrapper(reply: Any) -> Any:
     """In RESP2, the map around the answer to a session that keeps types is a flat list."""
     if isinstance(reply, list) and reply[:1] == list(wrap_answer(None)):
         return reply[1]
-    return unwrap_answer(reply)
+    if isinstance(reply, dict) and reply.keys() == wrap_answer(None).keys():
+        (reply,) = reply.values()
+    return reply

@@ -362,16 +362,8 @@ def test_a_cluster_that_gets_groups_is_still_the_same() -> None:
 @pytest.mark.parametrize("group", ["first", "second"])
 def test_a_cluster_that_gives_up_its_groups_is_still_the_same(group: str) -> None:
     cluster = ClusterBinding("all").cluster
-    # Release 0.10 does not name group 0, so there only its own nodes can show its id.
     first_group = "first" if group == "second" else ""
     assert cluster.recognizes(NodeIdentity("all", group, "1", 3, first_group=first_group))
     assert cluster.recognizes(NodeIdentity("first", "first", "1", 3))
     assert cluster.recognizes(NodeIdentity("regrouped", "first", "1", 3))
     assert not cluster.recognizes(NodeIdentity("other", "other", "1", 3))
-
-
-def test_the_info_of_an_earlier_release_gives_the_same_id(members: list[Member]) -> None:
-    info = members[0].node.engine.calls.submit(["info", "raft", "cluster"]).get()
-    with Client(listed(members)) as client:
-        client.command("PING")
-        assert client._cluster.binding.cluster.recognizes(NodeIdentity.from_info(str(info)))

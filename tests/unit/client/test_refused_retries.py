@@ -1,5 +1,6 @@
 """A node that refuses a retry does not make the caller believe that the write has not happened."""
 
+import asyncio
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
@@ -7,7 +8,9 @@ import pydantic
 import pytest
 
 from pyraft_fast import Machine, Node, write
-from pyraft_fast.errors import CommandError, OutOfMemory, Uncertain, WrongType
+from pyraft_fast.client import AsyncClient
+from pyraft_fast.client import Client as OurClient
+from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, Uncertain, WrongType
 from tests.e2e.cluster import free_port
 from tests.unit.client.proxy import Proxy
 from tests.unit.client.ways import WAYS
@@ -119,3 +122,19 @@ def test_a_probe_runs_nothing_and_is_never_refused_with_an_ordinary_error(admin)
     assert admin.ask("EXISTS never") == 0
     assert "UNCERTAIN" in str(admin.ask("RAFT.ONCE probe 1 0 till.newer"))
     assert "UNCERTAIN" in str(admin.ask("RAFT.ONCE probe 1 0 till.redeem 1 2"))
+
+
+def test_a_user_who_may_not_pack_calls_is_told_the_missing_permission(node, admin):
+    assert admin.ask("ACL SETUSER shop -client|setinfo") == "OK"
+    login = {"user": "shop", "password": "secret"}
+
+    async def redeem():
+        async with AsyncClient(node.addr, **login) as client:
+            await client[Till].redeem(Coupon(code="a"))
+
+    with pytest.raises(NoPerm, match=r"client\|setinfo"):
+        asyncio.run(redeem())
+    with OurClient(node.addr, **login) as client:
+        assert client.command("SET", "k", "v") == "OK"
+        with pytest.raises(NoPerm, match=r"client\|setinfo"):
+            client[Till].redeem(Coupon(code="a"))

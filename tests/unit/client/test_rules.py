@@ -150,16 +150,6 @@ def test_an_error_that_no_retry_can_fix_is_raised_at_once() -> None:
             took(operation, ReplyError(text), ONE, 1.0)
 
 
-def test_nodes_that_are_too_old_are_left() -> None:
-    cluster = ClusterState(str(ONE))
-    old = ReplyError("ERR unknown command 'RAFT.CLOCK'")
-    with pytest.raises(TryAgain, match="too old"):
-        cluster.finish_handshake(
-            cluster.current, [{}, "OK", old, "OK", SLOTS, "OK", "OK", {}], 0.0, 0.0
-        )
-    assert cluster.members == [ONE]
-
-
 def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> None:
     cluster = ClusterState([str(ONE), str(TWO)])
     cluster.finish_handshake(
@@ -239,7 +229,7 @@ def test_a_refused_retry_goes_on_while_no_answer_is_stored() -> None:
     operation = ClusterOperation(greeted(), ["INCR", "n"], WRITE, 100.0, 10.0)
     first = words(operation.frame(100.0))
     took(operation, ReplyError("UNCERTAIN the leader has gone"), ONE, 100.0)
-    for reply in ("TOOLATE", "FORGOTTEN", "OOM from release 0.7"):
+    for reply in ("TOOLATE", "FORGOTTEN"):
         assert words(operation.frame(101.0)) == first
         took(operation, ReplyError("OOM full"), ONE, 101.0)
         assert words(operation.frame(101.0)) == [*first[:3], "0", *first[4:]]

@@ -27,15 +27,16 @@ from typing import Any, Final
 from unittest import mock
 
 from pyraft_fast._native._resp import ReplyParser, encode
-from pyraft_fast.client._typed import written
 from pyraft_fast.errors import CommandError, Duplicate, RaftException
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.plain import replace_scalars
 from pyraft_fast.testing import Cluster
 from pyraft_fast.testing._programs import ProgramCode
 from tests.unit.machines.programs.kinds import NEW, OLD, PLAIN
 from tests.unit.machines.programs.mirror import Mirror
 from tests.unit.machines.programs.plain import Plain
 from tests.unit.machines.programs.scope import Undo, exactly, extend, load, outcomes
+from tests.unit.machines.text_calls import as_text
 
 Step = tuple[Any, ...]
 # A program declares Key, Value, Row and INDEXES.
@@ -230,13 +231,14 @@ class Player:
 
     def _send(self, entry: str) -> None:
         send = shape_of(self.names["M"]).methods["send"]
-        try:
-            words = written(send, send.words((eval(self._own(entry), self.names),), {}))
-        except CommandError as error:  # text cannot carry binary data in an `Iterable`
-            assert "base64" in str(error) and send.parameters[0].form.traits.has_two_formats
+        value = eval(self._own(entry), self.names)
+        binary: list[bytes] = []
+        replace_scalars(send.words((value,), {})[1], bytes, binary.append)
+        # JSON cannot carry binary data in a type that pydantic reads, such as an `Iterable`.
+        if binary and send.parameters[0].form.traits.has_two_formats:
             self._put(entry)
             return
-        answer = self.cluster.command(send.pinned, words[1].decode())
+        answer = self.cluster.command(send.pinned, *as_text(send, value))
         received = send.answer.take(over_the_wire(answer, 3))
         wanted = exactly(self._stored(entry), self._hidden)
         compare(self._usual(exactly(received)), wanted, "the answer")

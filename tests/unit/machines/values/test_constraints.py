@@ -17,21 +17,14 @@ from fastapi import FastAPI
 from pydantic import BaseModel, ConfigDict, Field, PositiveInt
 
 from pyraft_fast import Index, Machine, converts, read, write
-from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.text_calls import as_text
 
 T = TypeVar("T")
 Positive = Annotated[int, msgspec.Meta(gt=0)]
-
-
-def sent(method: Method, *args: Any) -> list[str]:
-    """The arguments of a call as they arrive over a connection."""
-    words = written(method, method.words(args, {}))[1:]
-    return [word.decode() if isinstance(word, bytes) else str(word) for word in words]
 
 
 def taking(kind: Any) -> Any:
@@ -64,12 +57,12 @@ def test_a_constraint_holds_for_every_caller(kind: Any, good: Any, bad: Any) -> 
     cluster = Cluster(made, nodes=1)
     for name in ("put", "get"):
         method, call = shape_of(made).methods[name], getattr(cluster[made], name)
-        assert call(good) == cluster.command(method.name, *sent(method, good))
+        assert call(good) == cluster.command(method.name, *as_text(method, good))
         assert call(good) == repr(good)
         with pytest.raises(CommandError, match=f"m.{name}: value must be"):
             call(bad)
         with pytest.raises(CommandError, match=f"m.{name}: value must be"):
-            cluster.command(method.name, *sent(method, bad))
+            cluster.command(method.name, *as_text(method, bad))
         shown = inspect.signature(getattr(cluster.node[made], name))
         assert shown.parameters["value"].annotation == kind
 
@@ -203,8 +196,7 @@ def test_a_model_comes_back_as_it_was() -> None:
     order, method = Order(**FULL), shape_of(Shop).methods["put"]
     with Cluster(Shop) as cluster:
         assert cluster[Shop].put("a", order) == order
-        check_arguments(method, method.words(("b", order), {}))
-        cluster.command(method.pinned, *sent(method, "b", order))
+        cluster.command(method.pinned, *as_text(method, "b", order))
         cluster.restart()
         assert cluster[Shop].get("a") == cluster[Shop].get("b") == order
 

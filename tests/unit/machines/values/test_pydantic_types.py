@@ -22,13 +22,13 @@ from pydantic_core import core_schema
 
 from pyraft_fast import Machine, read, write
 from pyraft_fast._native._resp import ReplyParser, encode
-from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.text_calls import as_text
 from tests.unit.machines.values import ways
 
 ID = UUID(int=7)
@@ -95,9 +95,7 @@ def check_round_trips(kind: Any, value: Any) -> None:
     cluster = Cluster(made, nodes=1)
     cluster[made].put(value)
     assert repr(cluster[made].get()) == repr(value)
-    check_arguments(put, put.words((value,), {}))
-    word = written(put, put.words((value,), {}))[1]
-    cluster.command(put.pinned, word.decode() if isinstance(word, bytes) else str(word))
+    cluster.command(put.pinned, *as_text(put, value))
     reader = ReplyParser(text=True)
     reader.feed(encode(cluster.command(get.pinned), 3))
     answer = reader.take()[0]

@@ -7,11 +7,11 @@ from zoneinfo import ZoneInfo, available_timezones
 import pytest
 
 from pyraft_fast import Machine, write
-from pyraft_fast.client._typed import written
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.text_calls import as_text
 
 
 def echoed(kind: Any, key: Any) -> str:
@@ -25,8 +25,7 @@ def echoed(kind: Any, key: Any) -> str:
     with Cluster(Echo, nodes=1) as cluster:
         answer = cluster[Echo].show({key: 1})
     show = shape_of(Echo).methods["show"]
-    text = written(show, show.words(({key: 1},), {}))[1].decode()  # as our client sends it
-    assert Bench(Echo).command(show.pinned, text) == answer
+    assert Bench(Echo).command(show.pinned, *as_text(show, {key: 1})) == answer
     return answer
 
 
