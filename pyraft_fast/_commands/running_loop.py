@@ -3,9 +3,6 @@
 A machine's code may run in the serving thread, in its caller's thread or in a test. If it saw a
 loop in some of them, Django's ORM and `asyncio.run` would fail only there. So it sees none.
 A handler always sees its node's loop, on which programs schedule work.
-
-Programs of earlier releases may do that in a machine's command too. One that fails for lack of a
-loop has changed nothing, so `CommandRun` runs it again with the loop, and warns.
 """
 
 import threading

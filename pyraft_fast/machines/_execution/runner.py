@@ -4,8 +4,8 @@ A `CommandRun` parses the arguments, calls the method, encodes the answer, and o
 changes. An exception at any earlier point leaves the state untouched.
 
 A method should behave alike in whichever thread it runs. So it gets fresh context variables and
-decimal settings, and does not see the thread's event loop. If it fails for lack of that loop, it is
-run again with the loop, and we log a warning.
+decimal settings, and does not see the thread's event loop. `_grant_loop` explains the one
+exception.
 
 A write, a read and a dry run all take the same steps inside their transaction: `check_version`,
 `call`, and `answer`, which turns the method's result into plain data.
@@ -15,7 +15,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeAlias
 
-from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
 from pyraft_fast._commands.pins import is_typed
 from pyraft_fast._commands.running_loop import set_loop
@@ -124,7 +123,7 @@ class CommandRun:
         # Whether the last write has met such fields.
         self.has_met_unknown = False
 
-        # Whether the method has asked for the event loop before.
+        # Whether the method has asked for the event loop in a log entry before.
         self._needs_loop = False
 
     def check_version(self, name: str) -> bool:
@@ -169,10 +168,9 @@ class CommandRun:
             self.default_check.refuse(self.name, words, self.transaction.rules)
 
         # `loop` is the event loop that this thread sees now, and `method_loop` is the one that the
-        # method is to see. During a batch or a run of reads, the thread's loop is already in
-        # `running_loop.hidden`. `running_loop.with_loop` would do the same, but more slowly.
+        # method is to see. `running_loop.with_loop` would do the same, but more slowly.
         loop = loop_or_none()
-        method_loop = (loop or running_loop.hidden.loop) if self._needs_loop else None
+        method_loop = loop if self._needs_loop and self._is_in_entry() else None
         context = self.transaction.take_context()
         try:
             if method_loop is not loop:
@@ -302,13 +300,9 @@ class CommandRun:
             return NotImplemented if has_changes else value
         except NothingYet as nothing:
             return self.wait(words, nothing)
-        except RuntimeError as error:
-            if not self._grant_loop(error):
-                raise
         finally:
             transaction.is_open = False  # in case `end` fails, as in `write`
             transaction.end()
-        return self.dry_run(words)  # again, now with the event loop
 
     def read(self, words: Words) -> Any:
         """Run the command as a read. Changes to its decoded copies are discarded."""
@@ -345,20 +339,26 @@ class CommandRun:
     def _grant_loop(self, error: RuntimeError) -> bool:
         """If `error` says that the method misses the loop that we hid, show it that from now on.
 
-        Returns whether to run the command again. That happens at most once, and only if there is a
-        loop to show. It is safe for the state, since the failed run has committed nothing.
+        Returns whether to run the command again, which is safe since it has committed nothing.
+
+        This applies only inside a log entry, as when a handler calls the method. Logs have entries
+        that succeeded this way, and they must keep their meaning (law 11).
         """
         if self._needs_loop or error.args != ("no running event loop",):
             return False
-        if loop_or_none() is None and running_loop.hidden.loop is None:
+        if not self._is_in_entry() or loop_or_none() is None:
             return False
         self._needs_loop = True
         logger.warning(
-            "%s uses the node's event loop, which it lacks in a test or in another thread; start "
-            "that work in the caller, or in a leader task",
+            "%s uses the node's event loop, which it has only when a handler calls it; start that "
+            "work in the caller, or in a leader task",
             self.name,
         )
         return True
+
+    def _is_in_entry(self) -> bool:
+        """Whether this thread is applying a log entry."""
+        return self.transaction.tracker.is_applying and not self.transaction.in_direct_read()
 
     def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
         """Give a caller in this process an answer's own objects, or a copy if they are shared.

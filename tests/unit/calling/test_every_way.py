@@ -424,9 +424,17 @@ class Mailer(Machine):
         return self.sent
 
 
-def test_a_write_that_schedules_work_on_the_loop_still_does_with_a_warning(tmp_path, caplog):
-    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Mailer]) as node:
-        assert [node.sync[Mailer].send() for _ in range(2)] == [1, 2]
+def notify(node, words):
+    return node.get_handler_func("mailer.send")(node, ["mailer.send"])
+
+
+def test_a_write_gets_the_loop_only_where_the_log_would_change_its_meaning(tmp_path, caplog):
+    program = {"machines": [Mailer], "handlers": {"notify": [notify, "we", 0, 0]}}
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, **program) as node:
+        for count in (1, 2):
+            with pytest.raises(RuntimeError, match="no running event loop"):
+                node.sync[Mailer].send()
+            assert node.call("notify") == count
     assert caplog.text.count("mailer.send uses the node's event loop") == 1
 
 
