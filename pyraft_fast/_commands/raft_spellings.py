@@ -3,8 +3,8 @@
 Each command has one real name. A sender's other spelling is replaced before the gate sees it, so
 permissions, statistics and the log know only that name.
 
-Some have one spelling. `RAFT SHUTDOWN` stops one node, but `RAFT.SHUTDOWN` stops all. And the
-commands that carry another one, such as `RAFT.ONCE`, are recognized by their first word.
+Some have one spelling. `RAFT.SHUTDOWN` is the log entry that stops all nodes, not `RAFT SHUTDOWN`.
+And the commands that carry another one, such as `RAFT.ONCE`, are recognized by their first word.
 """
 
 from typing import Any, Final

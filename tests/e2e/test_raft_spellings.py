@@ -34,14 +34,13 @@ def test_every_command_is_in_the_help_and_nearly_all_have_both_spellings(node):
     assert not any(line.startswith("raft.shutdown") for line in lines)
 
 
-@pytest.mark.parametrize("words", [["RAFT.SHUTDOWN"], ["RAFT", "SHUTDOWN", "ALL"]])
-def test_only_the_old_spelling_of_shutdown_all_warns(nodes, words):
+def test_only_the_full_spelling_stops_all_nodes(nodes):
     node = nodes("1").start()
     eventually(lambda: node.client().set("key", 1))
-    node.client().execute_command(*words)
+    with pytest.raises(redis.ResponseError, match="or RAFT SHUTDOWN ALL for all"):
+        node.client().execute_command("RAFT.SHUTDOWN")
+    node.client().execute_command("RAFT", "SHUTDOWN", "ALL")
     assert node.process.wait(WAIT_SECONDS) == 0
-    assert ("send RAFT SHUTDOWN ALL instead" in node.text()) == (len(words) == 1)
-    # Release 0.10 would refuse an entry with an argument, and go on running.
     assert "ALL" not in command("log", node.folder)[1]
 
 

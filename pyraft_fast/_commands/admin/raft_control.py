@@ -24,7 +24,6 @@ from pyraft_fast._commands.spec import (
     sub,
 )
 from pyraft_fast._commands.syntax import ANY
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store import rules
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.codes import freeze
@@ -41,8 +40,6 @@ from pyraft_fast._store.words import (
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
-
-logger = get_logger(__name__)
 
 COMMANDS: Final = Commands("server")
 
@@ -285,20 +282,15 @@ def do_shutdown(node: AdminHost, words: Words) -> dict[str, bool]:
 
 
 def _prepare_shutdown_all(words: list[Any]) -> None:
-    """Warn of the old spelling. RAFT SHUTDOWN ALL passes its ALL on, which the log does not get."""
-    if len(words) == 1:
-        logger.warning(
-            "RAFT.SHUTDOWN stops every node. That spelling is deprecated, because it is easily "
-            "mistaken for RAFT SHUTDOWN, which stops one; send RAFT SHUTDOWN ALL instead"
-        )
-    elif option(words.pop()) != "ALL":
-        raise syntax_error()
+    """Demand the ALL that RAFT SHUTDOWN ALL passes on, and remove it, since the log has none."""
+    if len(words) == 1 or option(words.pop()) != "ALL":
+        raise CommandError("send RAFT SHUTDOWN to stop this node, or RAFT SHUTDOWN ALL for all")
 
 
 @COMMANDS.write(
     "raft.shutdown [ALL]",
     "0.1.0",
-    "Deprecated; use RAFT SHUTDOWN ALL.",
+    "The log's form of RAFT SHUTDOWN ALL.",
     most=1,
     grows=False,
     acl=ADMIN,
