@@ -1,7 +1,6 @@
 """The notes in which a serving process tells all nodes whether it is ready, and who should lead.
 
-They travel like the notes about digests, but the consensus processes keep them. An older release
-passes those that it does not know on to its serving process, which ignores their version.
+They travel like the notes about digests, but the consensus processes keep them.
 """
 
 from typing import Final, NamedTuple

@@ -7,7 +7,7 @@ LATE_CHECKS: Final = 3
 
 
 class Fitness(NamedTuple):
-    """A node's latest report. Releases before 0.6.0 do not say whether they take writes."""
+    """A node's latest report."""
 
     takes_writes: bool = True  # it is not paused, and has memory and disk space left
     applied: int = 0  # the last entry that it has applied

@@ -252,8 +252,7 @@ def _encode_meta(meta: Meta) -> bytes:
         [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
     ]
     values = meta._asdict() | {"magic": MAGIC, "version": _version_of(meta), "sessions": sessions}
-    values |= {"is_level_6": meta.level >= 6, "is_level_7": meta.level >= 7}  # for release 0.9
-    for name in ("agreement", "level", "is_level_6", "is_level_7", "seed", "moment_us"):
+    for name in ("agreement", "level", "seed", "moment_us"):
         if not values[name]:  # older versions lack these
             del values[name]
     try:

@@ -52,8 +52,7 @@ class Details(msgspec.Struct):
     args: Any
     attributes: dict[str, Any]
     frames: list[tuple[str, int, str]]  # file, line and function
-    text: str | None = None  # what `str` gave; release 0.4 sends none
-    # Release 0.6 neither sends nor reads these two.
+    text: str | None = None  # what `str` gave; old logs lack this field and those below
     objects: dict[str, Any] = {}  # the attributes, or "args", that have enums or records in them
     traceback: str = ""
 

@@ -456,8 +456,7 @@ def _why_not_joined(found: Join) -> str:
 
 def join_args(cluster: int, me: Identity | ProbeReply, overwrites: bool) -> dict[str, object]:
     """The arguments of a request to join, or to be reached at a new address."""
-    args = JoinArgs(cluster, me.nid, me.addr, me.incarnation, overwrites)
-    return {**structs.asdict(args), "agrees": True}  # release 0.5 demands it
+    return structs.asdict(JoinArgs(cluster, me.nid, me.addr, me.incarnation, overwrites))
 
 
 async def ask_leader(

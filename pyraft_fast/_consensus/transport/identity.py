@@ -27,7 +27,6 @@ REFUSED_CLUSTER: Final = "cluster"
 REFUSED_NODE: Final = "node"
 REFUSED_REMOVED: Final = "removed"
 REFUSED_JOINING: Final = "joining"
-REFUSED_RELEASE: Final = "release"
 REFUSED_OLD: Final = "old"  # it has forgotten what it promised; see `rollback_detector`
 REFUSED_TWICE: Final = "twice"  # it runs elsewhere, too
 
@@ -71,7 +70,6 @@ class Hello(NamedTuple):
     to_nid: str
     to_incarnation: int
     start_info: StartInfo = StartInfo()
-    is_outdated: bool = False  # the caller's release is too old to run beside this one
 
     def header(self) -> dict[str, object]:
         """The fields as they are sent."""
@@ -95,7 +93,7 @@ class _Greeting(Struct):
     last: Unsigned = ENDLESS
     lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
     priority: Annotated[int, Meta(ge=0, lt=2**31)] = DEFAULT_PRIORITY
-    commits_alone: bool | None = None  # every release since 0.5 sends it
+    commits_alone: bool = False  # release 0.11 refuses a greeting that lacks it
     home_index: Unsigned = 0
 
 
@@ -108,7 +106,7 @@ def read_hello(header: object) -> Hello:
         raise ProtocolError(f"a peer speaks version {got.version}, this node {VERSION}")
     caller = Identity(got.cluster, got.nid, got.addr, got.incarnation)
     start_info = StartInfo(*(getattr(got, name) for name in StartInfo._fields))
-    return Hello(caller, got.to_nid, got.to_incarnation, start_info, got.commits_alone is None)
+    return Hello(caller, got.to_nid, got.to_incarnation, start_info)
 
 
 def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal | None:
@@ -125,12 +123,6 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
             f"node {me.nid} at {me.addr} belongs to a different cluster ({me.cluster:016x}) than "
             f"node {caller.nid} ({caller.cluster:016x}); see with `pyraft-fast status` which of "
             "the two has your data, and only then empty the other's folder and start it with -e",
-        )
-    if hello.is_outdated:
-        return Refusal(
-            REFUSED_RELEASE,
-            f"node {caller.nid} runs a release before 0.5, so node {me.nid} cannot work with it: "
-            "upgrade all nodes to 0.5 first, or stop them all and start them with this release",
         )
 
     if hello.to_nid != me.nid:

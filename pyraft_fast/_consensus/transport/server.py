@@ -19,7 +19,6 @@ from pyraft_fast._consensus.transport.handshake import REFUSED_UNPROVEN, ServerH
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_CLUSTER,
     REFUSED_OLD,
-    REFUSED_RELEASE,
     REFUSED_TWICE,
     Identity,
     PeerHost,
@@ -239,8 +238,6 @@ class _Accepted(asyncio.BufferedProtocol):
         if refusal is not None:
             if refusal.code in (REFUSED_OLD, REFUSED_TWICE, REFUSED_CLUSTER):
                 self._server.complain(f"link from {self.address} refused: {refusal.reason}")
-            elif refusal.code == REFUSED_RELEASE:
-                self._server.turned_away(refusal.reason)
             self._refuse(refusal)
             return
         self.caller = hello.caller

@@ -5,7 +5,7 @@ member lags, and how long the writes of machines take, because it alone runs the
 every node's page shows the same figures.
 
 A node sends its card once a second if it has a page, or has heard of one. So a cluster without
-pages sends none. Releases up to 0.10 send none either, and ignore the note because of its version.
+pages sends none.
 """
 
 import heapq
@@ -92,7 +92,7 @@ class Cards:
     def known(self, down: Iterable[str]) -> dict[str, Card]:
         """Return the recent cards, and the last one of each member that is `down`, by node id.
 
-        A member that runs and sends no cards may have gone back to an older release.
+        A member that runs and sends no cards may have been restarted without its page.
         """
         since, kept = self._time() - FRESH_SECONDS, set(down)
         return {

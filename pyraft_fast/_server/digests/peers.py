@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb, unpackb
 
-STUCK_NOTE: Final = [6, 2]  # kind and version; older releases ignore it
+STUCK_NOTE: Final = [6, 2]  # kind and version
 STUCK_SECONDS: Final = 0.5  # for which such a note is valid
 REPORT_SECONDS: Final = 2.5  # for which a report is valid; idle nodes send one a second
 

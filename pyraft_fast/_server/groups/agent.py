@@ -218,7 +218,7 @@ class Agent:
         """
         report = self._router.topology.reports.get(group)
         if report is None or not report.voters:
-            raise TryAgain("it has not reported its voters; finish its upgrade")
+            raise TryAgain("it has not reported its voters yet")
         needed = voters_needed(len(self.local_node.voters()))
         if len(report.voters) < needed:
             raise TryAgain(

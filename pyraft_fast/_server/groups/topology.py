@@ -36,9 +36,9 @@ class Report(Struct):
     version: int = 0  # of its shared state
     commands: list[str] = field(default_factory=list)  # of its typed machines
     script_steps: int = 0  # see `shared.adopt_script_steps`
-    raft_cluster: int = 0  # the id; release 0.9 sends none
+    raft_cluster: int = 0  # the id
     replaced: list[int] = field(default_factory=list)  # the ids that `recover` has given up
-    voters: list[str] = field(default_factory=list)  # ids of members; release 0.10 sends none
+    voters: list[str] = field(default_factory=list)  # ids of members
 
 
 class ListingUpdate(Listing):

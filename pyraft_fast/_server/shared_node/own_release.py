@@ -40,7 +40,7 @@ class OwnRelease:
 
         `has_missed_node` says that one of this worker's calls has found the node not ready.
         """
-        # An owner whose status lacks this field understands neither message.
+        # Only a dedicated process has successors, and so reports this field.
         if "is_superseded" not in status or self._is_admitted is None:
             return ""
 

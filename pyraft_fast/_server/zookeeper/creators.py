@@ -5,8 +5,7 @@ often with a password that all applications share. If payroll sends "default:ses
 "payroll:secret", an ACL with both would let every application read payroll's znodes.
 
 A login does match an ACL that names it, such as one that was imported or stored earlier. So the
-leader needs all identities for its checks, and the client's node fills in `auth` beforehand. That
-also works while the leader has an earlier release.
+leader needs all identities for its checks, and the client's node fills in `auth` beforehand.
 """
 
 from collections.abc import Collection, Sequence

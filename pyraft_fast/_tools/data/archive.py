@@ -10,8 +10,7 @@ Files never change once they have their name. Those with entries may overlap: th
 11-12, 13-14 and 15-16 into 11-16, and removes the small files only later. Readers accept that, so
 a mirror of the folder from which nothing is ever deleted is a valid archive too.
 
-Files from release 0.9 have no outcomes. That release can still read ours, because it ignores
-whatever follows the last entry.
+Files from release 0.9 have no outcomes.
 """
 
 import contextlib

@@ -57,10 +57,8 @@ from pyraft_fast._tools.data.timeline import missing, system_commands
 from pyraft_fast.client._backups import download
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import (
-    CommandError,
     NoAuth,
     RaftException,
-    ReplyError,
     StartError,
     StorageError,
     Unavailable,
@@ -410,11 +408,7 @@ class Archiver:
         pieces = []
         for start in range(first, last + 1, EXPORTED_OUTCOMES_MAX):
             count = min(EXPORTED_OUTCOMES_MAX, last + 1 - start)
-            try:
-                pieces.append(raw(self._client.command("RAFT.ENTRIES", start, "OUTCOMES", count)))
-            except CommandError, ReplyError:
-                # Release 0.9 lacks OUTCOMES. A restore then warns that it cannot check the entries.
-                break
+            pieces.append(raw(self._client.command("RAFT.ENTRIES", start, "OUTCOMES", count)))
         return b"".join(pieces)
 
     def _add(self, data: bytes, outcomes: bytes, last: int) -> None:

@@ -107,8 +107,7 @@ class Roll:
         try:
             return ask(self._named, member.address, *words)
         except RaftException as error:
-            is_older = "unknown command" in str(error)
-            self.fail(member, "it needs release 0.11 or later" if is_older else str(error))
+            self.fail(member, str(error))
             return None
 
     def fail(self, member: Member, reason: str) -> None:

@@ -143,8 +143,7 @@ def _describe(client: Client) -> Any:
 def _weaker_targets(steps: Sequence[Step], rows: Mapping[int, Any]) -> Iterator[str]:
     """Warn of the moves to a group that survives fewer failures than their source."""
     for step in steps:
-        # Release 0.10 does not count the voters.
-        source, target = (rows[group].get("voters", 0) for group in (step.source, step.target))
+        source, target = (rows[group]["voters"] for group in (step.source, step.target))
         if 0 < target < voters_needed(source):
             yield (
                 f"group {step.target} has fewer voters than group {step.source}, {target} against "

@@ -125,7 +125,7 @@ class ImportTarget:
         """Like `put`, for a reply of DUMP.
 
         Strings and small values are passed on as they are. Others are decoded, because they may
-        need splitting, or are in a format that older nodes cannot read.
+        need splitting, or may have a type that RESTORE refuses without naming it.
         """
         is_string = payload[0] == FORMS[STRING]  # the first byte is the RDB type
         if (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):

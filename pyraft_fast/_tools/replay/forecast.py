@@ -42,7 +42,7 @@ class HandlerRollout(NamedTuple):
     """
 
     is_single_node: bool = False
-    running: Mapping[str, Definitions] = {}  # empty if the node runs pyraft-fast before 0.10
+    running: Mapping[str, Definitions] = {}
     planned: Mapping[str, Definitions] = {}
     stated_versions: Mapping[str, Sequence[int]] = {}  # those that all running nodes declare
 

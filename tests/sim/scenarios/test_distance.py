@@ -7,7 +7,6 @@ import pytest
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._raft.work import UNKNOWN_SETTINGS
 from pyraft_fast._server.process.startup import _failover_warnings
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
@@ -146,13 +145,6 @@ def test_reads_see_a_write_that_only_a_follower_has_committed(level: str) -> Non
 def test_a_scenario_catches_a_read_behind_a_follower(bug: str) -> None:
     with named(bug).apply(), pytest.raises(Broken):
         read_behind_a_followers_write("lease")
-
-
-def test_a_follower_of_an_older_release_waits_for_the_leaders_commit(cluster: Cluster) -> None:
-    spread(cluster, 0.1)
-    old = cluster.follower()
-    cluster.leader().raft.peer_settings[old.nid] = UNKNOWN_SETTINGS
-    assert round(seconds(cluster, old, "set", "k", "v") / 0.1) == 2
 
 
 def test_followers_have_leases_at_30_ms() -> None:

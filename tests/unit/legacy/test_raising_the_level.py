@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._consensus.transport.identity import Hello, Identity, judge_hello, read_hello
 from pyraft_fast._ipc.pipe import BatchToExecute, RoleStatus
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.upgrades.agreement import Program, encode
@@ -85,12 +84,3 @@ def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
         assert client.ask("RAFT.TIMER RELEASE").startswith("-CLUSTERDOWN")
         node.in_loop(lambda: node.consensus().events.role(following))
         eventually(lambda: node.store.level == NAMED_TIMERS)
-
-
-def test_a_node_of_an_older_release_gets_no_link() -> None:
-    me = Identity(9, "1", "127.0.0.1:1", 11)
-    greeting = Hello(Identity(9, "2", "127.0.0.1:2", 22), "1", 11).header()
-    assert judge_hello(me, read_hello(greeting), ()) is None
-    del greeting["commits_alone"]
-    refusal = judge_hello(me, read_hello(greeting), ())
-    assert refusal is not None and "node 2 runs a release before 0.5" in refusal.reason

@@ -105,7 +105,7 @@ def test_frequent_requests_do_not_pile_up_loans() -> None:
     assert not any(ask(raft) for _ in range(20))
 
 
-def test_a_node_that_has_not_asked_is_sent_no_message_that_older_releases_reject() -> None:
+def test_a_node_that_has_not_asked_is_sent_nothing_about_loans() -> None:
     raft = lender()
     raft.transfer("2")
     tick(raft, CONFIG.heartbeat_ticks)
@@ -113,7 +113,6 @@ def test_a_node_that_has_not_asked_is_sent_no_message_that_older_releases_reject
 
 
 def test_a_follower_without_a_loan_returns_none_when_it_leaves() -> None:
-    """Its leader may run an older release."""
     raft, _ = requester()
     raft.borrower.leave(raft)
     assert not obey(raft).send_now

@@ -99,7 +99,7 @@ def test_a_type_of_valkey_is_not_taken_for_that_of_redis() -> None:
         entries(body, b"VALKEY082")
 
 
-def test_import_converts_future_versions_for_older_nodes() -> None:
+def test_import_takes_the_known_types_of_a_future_version_and_names_the_others() -> None:
     target = LocalTarget()
     for key, body in {"s": STRING, "p": PATH_HASH, "set": TYPE_24}.items():
         target.put_payload(0, key, 0, raw(sealed(body, 82)))

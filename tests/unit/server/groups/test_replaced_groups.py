@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from pyraft_fast._server.groups.codec import decode, encode
 from pyraft_fast._server.groups.gossip import Gossip
 from pyraft_fast._server.groups.requests import GroupRequest
 from pyraft_fast._server.groups.state import Directory, GroupMember, Listing, State
@@ -48,8 +47,3 @@ def test_a_report_of_the_old_members_does_not_change_the_map() -> None:
     with pytest.raises(ClusterDown, match="has replaced"):
         asyncio.run(gossip.poll(1))
     assert local_node.router.topology.reports[1].members == SURVIVOR
-
-
-def test_updates_are_understood_by_and_from_earlier_releases() -> None:
-    assert decode(encode(UPDATE), Listing) == Listing("token", LOST)
-    assert decode(encode(Listing("token", LOST)), ListingUpdate) == ListingUpdate("token", LOST)
