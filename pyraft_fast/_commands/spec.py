@@ -171,6 +171,7 @@ class CommandSpec:
     # overlooked. It runs the entries of that release.
     former: Handler | None = None
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
+    former_codes: Callable[[], list[tuple[int, int]]] | None = None  # those on other Pythons
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
 
     @property

@@ -169,6 +169,7 @@ class MachineCommand:
             handler,
             level=self._lineage.old_logs.level_of(shape),
             codes=partial(shape.codes, method),
+            former_codes=partial(self._lineage.old_logs.former_codes, shape, method),
         )
         if method.is_write:  # a log entry needs no `check_write`
             mark(handler, applied=self.runs[version].write)

@@ -9,6 +9,7 @@ from typing import Any, Final, NoReturn
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines import conversion, steps
 from pyraft_fast._legacy.machines.former_codecs import former_shape, former_type
+from pyraft_fast._legacy.machines.former_fingerprints import former_codes
 from pyraft_fast._legacy.machines.level9_codecs import (
     level9_type,
     with_old_nan_check,
@@ -71,6 +72,7 @@ class EarlierLevels:
 
     # The live code calls these through the protocol `OldLogs`.
     level_of = staticmethod(level_of)
+    former_codes = staticmethod(former_codes)
     former_shape = staticmethod(former_shape)
     apply_step = staticmethod(steps.apply_step)
     resume_conversion = staticmethod(conversion.resume_conversion)

@@ -46,12 +46,18 @@ def _choosing(write: Write, old_write: Write) -> Write:
 
 def keep_fingerprints(shape: Shape, method: Method) -> None:
     """Give a write of a ready-made machine, or of its subclass, the fingerprints in old logs."""
+    old_shape, old_method = as_released(shape, method)
+    if old_shape is not shape:
+        shape.known_codes[method.name] = old_shape.codes(old_method)
+
+
+def as_released(shape: Shape, method: Method) -> tuple[Shape, Method]:
+    """A ready-made machine and its write as old logs know them. Others are returned unchanged."""
     new_fields = {name for base in shape.kind.__mro__ for name in _NEW_FIELDS.get(base, ())}
     if not new_fields or not method.is_write:
-        return
+        return shape, method
     old_shape = shape._replace(
         tables={name: forms for name, forms in shape.tables.items() if name not in new_fields},
         indexes={name: index for name, index in shape.indexes.items() if name not in new_fields},
     )
-    old_method = method._replace(function=_OLD_WRITES.get(method.function, method.function))
-    shape.known_codes[method.name] = old_shape.codes(old_method)
+    return old_shape, method._replace(function=_OLD_WRITES.get(method.function, method.function))

@@ -207,7 +207,9 @@ class Functions:
             if own.is_same(handler_version):
                 return function
         for own, function in known:
-            if any(one.is_same(handler_version) for one in self._spellings(own, function)):
+            if own.version == handler_version.version and any(
+                one.is_same(handler_version) for one in self._spellings(own, function)
+            ):
                 return function
         return None
 
@@ -222,14 +224,13 @@ class Functions:
     def _spellings(self, own: HandlerVersion, function: Function) -> Iterator[HandlerVersion]:
         """Yield one of our versions, and then as earlier releases may have described it."""
         yield own
-        if declared(function).machine:  # their fingerprints are cached, and only in older logs
-            return
         if own not in self._dialects:
-            describe = partial(handler_version_of, function, own.version, own.stated)
-            self._dialects[own] = [
-                own._replace(code=other.code, reach=other.reach)
-                for other in in_other_dialects(describe)
-            ]
+            if (former_codes := declared(function).former_codes) is not None:
+                pairs = former_codes()
+            else:
+                describe = partial(handler_version_of, function, own.version, own.stated)
+                pairs = [(other.code, other.reach) for other in in_other_dialects(describe)]
+            self._dialects[own] = [own._replace(code=code, reach=reach) for code, reach in pairs]
         yield from self._dialects[own]
 
     def newest(self, key: str) -> Function | None:

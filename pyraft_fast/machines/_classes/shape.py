@@ -104,8 +104,8 @@ class Shape(NamedTuple):
                 places.append((machine_name, name))
         return places
 
-    # The next two serve old logs, in which every node ran each write. Such a log has checksums of
-    # the source that wrote it, which tell whether a program can replay it.
+    # The remaining methods serve old logs, in which every node ran each write. Such a log has
+    # checksums of the source that wrote it, which tell whether a program can replay it.
 
     def codes(self, method: Method) -> tuple[int, int]:
         """Return a command's `code`, and a checksum of all source that the command reaches.
@@ -123,15 +123,21 @@ class Shape(NamedTuple):
 
         Old logs contain these checksums, so the formula must not change.
         """
-        total = fingerprint(method.function)
-        # `declared` is the type as it is written, with its type variables.
-        forms = [form.declared for form in self.forms]
-        classes = dict.fromkeys(cls for form in forms for cls in fingerprinted(form))
-        types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
-        for cls in classes:
-            total += fingerprint(cls)
+        return self.codes_with(method, [[*map(repr, self.declared_types)]])[0]
+
+    @property
+    def declared_types(self) -> list[Any]:
+        """The types in the state as they are written, with their type variables."""
+        return [form.declared.kind for form in self.forms]
+
+    def codes_with(self, method: Method, spellings: list[list[str]]) -> list[int]:
+        """Return a command's `code` for each list of texts that may stand for `declared_types`."""
+        classes = {cls for form in self.forms for cls in fingerprinted(form.declared)}
+        total = fingerprint(method.function) + sum(map(fingerprint, classes))
+        indexes = [*map(repr, self.indexes.values())]
+        checksums = [zlib.crc32(" ".join(types + indexes).encode()) for types in spellings]
         # Fold the sum into 32 bits, avoiding 0, which means that the source is not available.
-        return (total + zlib.crc32(" ".join(types).encode())) % (2**32 - 1) + 1 if total else 0
+        return [(total + checksum) % (2**32 - 1) + 1 if total else 0 for checksum in checksums]
 
 
 def shape_of(machine_class: type[Machine]) -> Shape:

@@ -18,6 +18,7 @@ from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.rules import MachineRules
@@ -259,6 +260,9 @@ class OldLogs(Protocol):
 
     def level_of(self, shape: Shape) -> int:
         """The level that the features of a class need."""
+
+    def former_codes(self, shape: Shape, method: Method) -> list[tuple[int, int]]:
+        """The fingerprints that other versions of Python may have given a write."""
 
     def former_shape(self, shape: Shape) -> Shape:
         """A class with the codecs that it has below level 9."""
