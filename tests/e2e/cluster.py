@@ -186,6 +186,7 @@ class Node:
         self.host = LOOPBACK  # the address that it advertises
         self.bind = LOOPBACK  # where it listens, for clients too
         self.launcher: list[str] = []  # a prefix for the command line
+        self.python = sys.executable
         self.port = port or free_port()
         self.folder = folder
         self.program = list(program)
@@ -208,7 +209,7 @@ class Node:
         """Start the program; flags given here are kept for later restarts."""
         if flags:
             self.flags = list(flags)
-        command = [*self.launcher, sys.executable, *self.program, "-i", self.nid, "-a", self.addr]
+        command = [*self.launcher, self.python, *self.program, "-i", self.nid, "-a", self.addr]
         command += [] if self.host == self.bind else ["--bind", self.bind]
         command += ["--dir", str(self.folder), *self.flags]
         given = {**self.env, **(env or {})}
