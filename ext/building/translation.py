@@ -48,6 +48,10 @@ SANITIZERS = ["-fsanitize=address,undefined", "-fno-omit-frame-pointer", "-Og", 
 # read stays inside the object.
 ASSERTIONS = ["-UNDEBUG"]
 OWN_UBSAN = ["-static-libubsan", "-Wl,--exclude-libs,ALL"]  # a shared one ignores its `log_path`
+SHIM_RETURN = "return ((PyObject *(*)(void))init_func)();"
+SHIM_RETURN_WITHOUT_LOADER = """PyObject *module = ((PyObject *(*)(void))init_func)();
+    if (module && PyObject_SetAttrString(module, "__loader__", Py_None) < 0) Py_CLEAR(module);
+    return module;"""
 
 
 def translate() -> list[Extension]:
@@ -145,4 +149,22 @@ def _with_mypyc(sources: list[str]) -> list[Extension]:
             options.MYPYC_SHORTCUTS,
         ]
         extension.include_dirs.append(options.MYPYC_HEADERS)
+        if not extension.name.endswith("__mypyc"):
+            extension.sources = [_without_loader(Path(path)) for path in extension.sources]
     return extensions
+
+
+def _without_loader(shim: Path) -> str:
+    """Copy the C file that loads one of mypyc's modules, and let Python set its `__loader__`.
+
+    mypyc takes its shared library to lie above our package, and so gives each module a loader with
+    a wrong path. Python corrects only `__spec__`, and every traceback would warn that they differ.
+    """
+    text = shim.read_text()
+    if text.count(SHIM_RETURN) != 1:
+        raise RuntimeError(f"{shim} has changed with this version of mypyc")
+    text = text.replace(SHIM_RETURN, SHIM_RETURN_WITHOUT_LOADER)
+    copy = shim.with_stem(f"{shim.stem}_without_loader")
+    if not copy.exists() or copy.read_text() != text:  # a newer file would be compiled again
+        copy.write_text(text)
+    return str(copy)

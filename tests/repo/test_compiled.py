@@ -54,6 +54,15 @@ def test_nodes_run_what_is_compiled() -> None:
     assert all(file.endswith(".so") for file in files), files
 
 
+def test_a_traceback_through_a_compiled_module_causes_no_warning() -> None:
+    names = [".".join(path.relative_to(ROOT).with_suffix("").parts) for path in SOURCES]
+    code = (
+        f"import importlib, linecache\nfor n in {names}:"
+        " linecache.lazycache(n, vars(importlib.import_module(n)))"
+    )
+    assert run("-W", "error", "-c", code).stderr == ""
+
+
 def test_compiled_modules_are_not_older_than_their_sources() -> None:
     built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").rglob(f"_*__mypyc{SUFFIX}"))
     folders = {path.parent for path in SOURCES}
