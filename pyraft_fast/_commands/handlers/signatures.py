@@ -12,7 +12,7 @@ from decimal import Decimal
 from functools import partial
 from inspect import Parameter
 from types import NoneType, SimpleNamespace
-from typing import Annotated, Any, Final, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, TypeAliasType, Union, get_args, get_origin, get_type_hints
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.handlers.arguments import Argument, TypedCall
@@ -178,6 +178,16 @@ def _parameters_of(function: Function) -> list[Parameter]:
     return list(signature_of(function).parameters.values())
 
 
+def _plain_type(hint: Any) -> Any:
+    """The type behind aliases from `type` statements, without `| None`."""
+    if isinstance(hint, TypeAliasType):
+        return _plain_type(hint.__value__)
+    if get_origin(hint) is Union:
+        choices = [choice for choice in get_args(hint) if choice is not NoneType]
+        return _plain_type(choices[0]) if len(choices) == 1 else hint
+    return hint
+
+
 def _is_required(parameter: Parameter) -> bool:
     return parameter.default is Parameter.empty
 
@@ -234,13 +244,10 @@ class HandlerSignature:
         holder = SimpleNamespace(__annotations__={"hint": parameter.annotation})
         names = getattr(inspect.unwrap(self._function), "__globals__", {})
         try:
-            hint = get_type_hints(holder, names, include_extras=True)["hint"]
+            hint = _plain_type(get_type_hints(holder, names, include_extras=True)["hint"])
         except NameError as error:
             raise self._error(f"the type of {parameter.name} must be imported: {error}") from None
 
-        if get_origin(hint) is Union:
-            choices = [choice for choice in get_args(hint) if choice is not NoneType]
-            hint = choices[0] if len(choices) == 1 else hint
         if hint == Key:
             return str, True
         if hint not in KINDS:

@@ -6,6 +6,7 @@ earlier versions, and warn about those that it seems to have copied from them.
 """
 
 import inspect
+from annotationlib import Format, get_annotations
 from collections import ChainMap
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
@@ -14,6 +15,7 @@ from typing import Any, NamedTuple
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.converts import Converter
 from pyraft_fast.machines._classes.machine import Machine
@@ -52,7 +54,7 @@ def field_migrations(
     for name, member in _converters(machine_class):
         where = f"{machine_class.__name__}.{name}"
         hints = hints_of(member.function, where)
-        parameters = [*inspect.signature(member.function).parameters]
+        parameters = [*signature_of(member.function).parameters]
         if machine_class.machine_version < 2:
             raise ConfigError(f"{where}: a class that converts data needs version=2 or higher")
         if member.field not in stored_names or name in stored_names:
@@ -146,7 +148,7 @@ def _repeated_steps(
             converter.field,
             function.__name__,
             fingerprint(function),
-            str(function.__annotations__),
+            get_annotations(function, format=Format.STRING),
         )
 
     # Version 1 has no migration that could have been copied.

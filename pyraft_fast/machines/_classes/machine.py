@@ -18,7 +18,6 @@ them that `node[Orders]` is the class itself, and that a `Command` returns an `A
 looked up on the class.
 """
 
-import inspect
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from copy import deepcopy
@@ -36,6 +35,7 @@ from typing import (
 )
 
 from pyraft_fast._base.limits import NAME_LENGTH_MAX
+from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.converts import converts as converts
 from pyraft_fast.machines._state.assignments import assign_table
@@ -77,7 +77,7 @@ def with_fresh_defaults[R](method: Callable[..., R]) -> Callable[..., R]:
 
     Python shares one default among all calls. A change to it would be state that is not replicated.
     """
-    signature = inspect.signature(method)
+    signature = signature_of(method)
     defaults = {name: one.default for name, one in signature.parameters.items()}
     # As dataclasses do, we take an unhashable value for a mutable one.
     mutable = {name: value for name, value in defaults.items() if not isinstance(value, Hashable)}

@@ -5,8 +5,9 @@ The type decides the stored bytes, so `resolve` must give the same result in eve
 
 import sys
 import types
+from annotationlib import Format, get_annotations
 from collections import ChainMap
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import (
     Annotated,
     Any,
@@ -132,9 +133,14 @@ def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
         return text
 
 
+def annotated_names(cls: type) -> Collection[str]:
+    """The attributes that a class itself annotates, even with names that only type checkers see."""
+    return get_annotations(cls, format=Format.FORWARDREF).keys()
+
+
 def scope_of(cls: type, attribute: str) -> Scope:
     """The scope of an attribute's annotation, which a base class in another module may declare."""
-    bases = [base for base in cls.__mro__ if attribute in vars(base).get("__annotations__", ())]
+    bases = [base for base in cls.__mro__ if attribute in annotated_names(base)]
     return *bases[:1], cls
 
 
@@ -184,7 +190,7 @@ def bind(hint: Any, owner: Any, name: str) -> Any:
     # The first class with that name may only assign a default, while a base has the annotation and
     # its variables. So we go through all of them.
     for cls in (get_origin(owner) or owner).__mro__:
-        if name in vars(cls).keys() | getattr(cls, "__annotations__", {}).keys():
+        if name in vars(cls) or name in annotated_names(cls):
             hint = _substitute(hint, bindings.get(cls, {}))
     return hint
 

@@ -18,6 +18,7 @@ from msgspec import DecodeError
 
 from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.hints import annotated_names
 from pyraft_fast.machines._values.plain import from_json
 from pyraft_fast.machines._values.purpose import Purpose
 
@@ -78,4 +79,4 @@ def names_by_alias(cls: type) -> dict[str, str]:
         return {info.serialization_alias or name: name for name, info in infos.items()}
     if dataclasses.is_dataclass(cls):
         return {field.name: field.name for field in dataclasses.fields(cls)}
-    return {name: name for name in getattr(cls, "__annotations__", ())}
+    return {name: name for name in annotated_names(cls)}

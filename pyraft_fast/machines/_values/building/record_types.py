@@ -4,9 +4,9 @@ All uses of a record within one graph share its codec. That is registered before
 built, so a record that contains itself makes a cycle in the graph, and no endless descent.
 """
 
+from annotationlib import Format, get_annotations
 from contextlib import suppress
 from functools import partial
-from inspect import get_annotations
 from itertools import takewhile
 from typing import Any, Final, get_args
 
@@ -101,7 +101,7 @@ def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
 def _set_extras(builder: Builder, codec: Model) -> None:
     """Build the codec of a model's extra fields, if it declares a type that we can store."""
     for cls in takewhile(lambda cls: not models.is_base_model(cls), codec.cls.__mro__):
-        if hint := get_annotations(cls).get(EXTRA):
+        if hint := get_annotations(cls, format=Format.FORWARDREF).get(EXTRA):
             scope = (*scope_of(cls, EXTRA), *builder.context.scope)
             # Extras of any other type stay plain data, with a warning for each that changes.
             with builder.within(scope=scope, annotations=()), suppress(*UNSTORABLE):
