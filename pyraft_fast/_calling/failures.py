@@ -10,13 +10,14 @@ If the program has raised, say, a KeyError, `errors.blend` makes an exception th
 KeyError and our HandlerError, so the caller may catch either. A reply for a Python caller may also
 carry *details*: the exception's classes, arguments, attributes and traceback.
 
-Replies come from the network. So we use only classes that are already imported, and do not call
-their `__init__`.
+Replies come from the network. So we use only classes that the program has imported, if only
+lazily, and do not call their `__init__`.
 """
 
+import contextlib
 import sys
 from collections.abc import Iterable, Mapping
-from functools import partial
+from importlib import import_module
 from typing import Any, Final
 
 from pyraft_fast import errors
@@ -97,7 +98,7 @@ def failure_of(
 
     # Split off the details, and then the code word and the space after it. An attribute may hold an
     # object of the program, whose class is also looked for in `module`, as in `_classes`.
-    reply, details = read_details(reply, partial(unpack_object, script=module))
+    reply, details = _read_details(reply, module)
     message = str(reply)[len(reply.code) + 1 :]
 
     # The code word gives one class. The details may name the original class, and then its bases.
@@ -174,6 +175,40 @@ def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> 
         choices = known.get(f"class {name}"), _lookup(home, name), _lookup(module, name)
         found += [choice for choice in choices if choice is not None][:1]
     return found
+
+
+def _read_details(reply: ReplyError, script: str) -> tuple[ReplyError, Details | None]:
+    """Like `read_details`, but load the classes that the program imports lazily."""
+
+    def unpack(packed: list[str]) -> Any:
+        _load_if_lazy(*packed[:2])
+        return unpack_object(packed, script)
+
+    line, details = read_details(reply, unpack)
+    count = len(sys.modules)
+    for module, qualname in () if details is None else details.classes:
+        _load_if_lazy(module, qualname)
+    # The classes of the attributes may have come with that of the exception.
+    return (line, details) if len(sys.modules) == count else read_details(reply, unpack)
+
+
+def _load_if_lazy(module: str, qualname: str) -> None:
+    """Run the program's lazy imports that may lead to a class.
+
+    Python would do that only at `except TooLittle`, when the exception has been made without it.
+    For shop.errors.TooLittle, they are those of `shop`, of `shop.errors`, and of the name
+    `TooLittle` from any module. A reply cannot make us import anything else.
+    """
+    if module in sys.modules:
+        return
+    for lazy in sorted(sys.lazy_modules):
+        holder, _, name = lazy.rpartition(".")
+        # If an import fails, the caller gets the nearest base class, as for any unknown class.
+        with contextlib.suppress(Exception):
+            if f"{module}.".startswith(f"{lazy}."):
+                import_module(lazy)
+            elif holder and name == qualname.partition(".")[0]:
+                getattr(import_module(holder), name)
 
 
 def _lookup(module: str, name: str) -> type | None:

@@ -24,6 +24,8 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.data_view import DataView
+from pyraft_fast._commands.sources.lazy_imports import load_lazy_imports
+from pyraft_fast._commands.spec import declared
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
@@ -274,6 +276,7 @@ class Lifecycle(DataView):
 
         Only a dedicated process passes an `assignment`, which holds the lock of the node's folder.
         """
+        self._load_lazy_imports()
         is_shared = self.is_shared or self.settings.dedicated or assignment is not None
         run = self._this_run = _Run(self._this_run.modules, is_requested=True)
         if is_shared and self.engine.uses_folder:
@@ -300,6 +303,21 @@ class Lifecycle(DataView):
         if not self.shutdown_flag:
             run.is_in_use = True
             run.exit_watcher = stop_with_program(self.nid, self._stopped, self.shutdown)
+
+    def _load_lazy_imports(self) -> None:
+        """Load what the commands import lazily, here and not in the serving thread.
+
+        Such a module may import the one that is starting us, whose lock this thread holds.
+        """
+        for worker in self.worker_map.values():
+            for spec in worker.table.own_specs():
+                if not spec.machine:
+                    earlier = () if spec.stated is None else spec.stated.earlier.values()
+                    functions = [spec.function, *earlier]
+                    load_lazy_imports([declared(one).adapts or one for one in functions])
+        for lineage in self.machines.versions.lineages.values():
+            for release in lineage.releases.values():
+                load_lazy_imports(release.program_code())
 
     def _write_first_snapshot(self) -> None:
         """Store a new cluster's backup or initial values, if it has any. Raises StartError."""

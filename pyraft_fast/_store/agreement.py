@@ -49,19 +49,24 @@ _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}(/text)?")  # see `_
 # Which words of a command are keys (`_commands.handlers.key_layouts`).
 type KeyLayout = tuple[int, ...]
 LAYOUT_LENGTH: Final = 5  # the length of a `KeyLayout` that is not empty
+FINGERPRINT_LIMIT: Final = 2**32  # every fingerprint is below this
 
 
 class HandlerVersion(NamedTuple):
     """Identifies one version of a program's write handler.
 
     If `stated` is true, the program declared `version`, and we trust it. Otherwise the version is
-    1, and handlers are compared by a *fingerprint*, which is a hash of their code. There are four
+    1, and handlers are compared by a *fingerprint*, which is a hash of their code. There are five
     kinds, and we use the newest that both sides have. 0 means unknown.
 
         code           the handler, and the functions, classes and literal constants that it uses
         reach          from level 4 on; also covers computed constants, by their source text
         source         from level 9 on; also covers code that changes the objects that it uses
         named_source   from level 10 on; also notices if two definitions swap their bodies
+        full_source    after release 0.11; also follows lazy imports and class patterns
+
+    Release 0.11 cannot read a further field. But it passes `code` on as it is, and does not compare
+    it if there is a `named_source`. So `full_source` travels in the upper half of `code`.
 
     `layout` is recorded from level 8 on, and plays no part in comparisons.
     """
@@ -74,9 +79,16 @@ class HandlerVersion(NamedTuple):
     source: int = 0
     named_source: int = 0
 
+    @property
+    def full_source(self) -> int:
+        return self.code // FINGERPRINT_LIMIT if self.named_source else 0
+
+    def with_full_source(self, full_source: int) -> HandlerVersion:
+        return self._replace(code=full_source * FINGERPRINT_LIMIT + self.code % FINGERPRINT_LIMIT)
+
     def without_names(self) -> HandlerVersion:
         """This version as level 9 sees it."""
-        return self._replace(named_source=0)
+        return self.with_full_source(0)._replace(named_source=0)
 
     def without_source(self) -> HandlerVersion:
         """This version as levels below 9 record it, without the two newest fingerprints."""
@@ -99,6 +111,8 @@ class HandlerVersion(NamedTuple):
 
     def has_code_of(self, other: HandlerVersion) -> bool:
         """Whether the fingerprints are the same, or unknown."""
+        if self.full_source and other.full_source:
+            return self.full_source == other.full_source
         if self.named_source and other.named_source:
             return self.named_source == other.named_source
         if self.source and other.source:
@@ -106,7 +120,7 @@ class HandlerVersion(NamedTuple):
         if self.reach and other.reach:
             return self.reach == other.reach
         if self.code and other.code:
-            return self.code == other.code
+            return self.code % FINGERPRINT_LIMIT == other.code % FINGERPRINT_LIMIT
         return True
 
 

@@ -21,6 +21,7 @@ it might use. That is a *guess*, and the user gets a warning that names it.
     names.py          follows a name to its definitions and its uses, across modules
     modules.py        reads and indexes the source of one module
     spelling.py       turns a syntax tree into the words that are checksummed
+    lazy_imports.py   uses the same search to load the lazy imports that commands need
 
 In this package, a variable called `node` is a node of a syntax tree, and a `Place` is such a node
 with its module. Only names such as `is_node`, `makes_node` and `node_members` mean a `RaftNode`. A
@@ -28,9 +29,9 @@ with its module. Only names such as `is_node`, `makes_node` and `node_members` m
 
 The serving loop's thread calls this when a handler table changes. Three rules must hold:
 
-- None of the program's code is imported or run.
+- The search imports and runs none of the program's code.
 - The same source has the same fingerprint on every node and every version of Python.
-- Logs and snapshots hold fingerprints, so any change to what counts needs a new agreement level.
+- Logs and snapshots hold fingerprints, so any change to what counts needs a new fingerprint.
 
 The search can miss things. `_server.digests` still notices if a handler's results then differ.
 

@@ -21,7 +21,10 @@ count. Nor does the statement that makes the `RaftNode`, since its id and addres
 returns 0 and `Standard.fee` 50, it stays the same when `Student.fee` goes from 50 to 0. So from
 level 10 on, nodes compare `named_checksum`, which counts each definition under its name.
 
-Agreements hold both checksums, so a change to what counts needs a new level.
+With `Names.is_full`, a member also counts if source names it without a dot: in a class pattern, in
+`__match_args__` or in `hasattr`. That gives the fingerprint `full_source`.
+
+Agreements hold all these checksums, so a change to what counts needs a new fingerprint.
 
 `handlers` calls `add_function` for each function of the handler, `add_owner` for the class of each
 object that it is bound to, and then `checksum`.
@@ -119,6 +122,8 @@ class Dependencies:
         self._attributes: set[str] = set()
         self._members: list[tuple[str, Place]] = []
         self._classes: list[Variable] = []  # counted classes whose subclasses do not count yet
+        self.has_overlooked = False  # more may count with `Names.is_full`
+        self.globals_used: set[tuple[str, str]] = set()  # by module and name, such as "rates.FEE"
 
     def checksum(self) -> int:
         """Finish the search, and return a checksum of 32 bits. It is never 0 (unknown)."""
@@ -302,6 +307,7 @@ class Dependencies:
                 self._members.append((ast.unparse(member.target), (module, member)))
             else:
                 whole.append(member)
+                self._add_undotted(_match_args(member))
 
         # A metaclass, like `__init_subclass__`, may keep a registry of subclasses, through which
         # the handler can reach them. So we act as if the source had said `__subclasses__`.
@@ -345,6 +351,10 @@ class Dependencies:
                 # A literal name is as good as `holder.name`. Returning "getattr" as text keeps it
                 # from being visited as a name, which would make all members count.
                 return ["getattr", holder, name, default]
+            case ast.Call(ast.Name("hasattr"), [_, ast.Constant(str(name))]):
+                self._add_undotted([name])
+            case ast.MatchClass(kwd_attrs=attributes):
+                self._add_undotted(attributes)
             case ast.Call(callee) if self._names.makes_node(module, callee):
                 return "node"  # its arguments, such as the node's id, must not count
             case ast.Name(name) | ast.Attribute(_, name):
@@ -353,9 +363,18 @@ class Dependencies:
                 self._add_quoted_types(module, hint)
         return node
 
+    def _add_undotted(self, attributes: list[str]) -> None:
+        """Counted source uses these attributes, although it has no dot before their names."""
+        if self._names.is_full:
+            self._attributes.update(attributes)
+        elif attributes:
+            self.has_overlooked = True
+
     def _visit_name(self, module: SourceModule, node: ast.AST, name: str) -> object:
         """Queue the definitions behind a name or attribute, and return what to spell for it."""
         targets = self._names.resolve(module, node)
+        if targets and (dotted := _global_name(module, node)):
+            self.globals_used.add((module.name, dotted))
         if isinstance(node, ast.Attribute) and not targets:
             # We do not know the type of `plan` in `plan.fee`, so any counted class may supply it.
             self._attributes.add(name)
@@ -442,6 +461,7 @@ class Dependencies:
         self.guesses.add(f"all of {module.path}")
         for scope, name in module.bindings:
             if scope is module.tree and name != "*":
+                self.globals_used.add((module.name, name))
                 for target in self._names.origins(Variable(module, scope, name)):
                     if not isinstance(target, str):
                         self._steps.append(partial(self._add_target, module, target, True))
@@ -555,6 +575,24 @@ class Dependencies:
     def _add_node_member(self, name: str) -> None:
         """Count the definitions of an attribute that the program has added to its `RaftNode`."""
         self._add_places(self._names.node_members(name))
+
+
+def _global_name(module: SourceModule, node: ast.AST) -> str:
+    """The text of an expression such as `rates.FEE` if it begins with a global name, or ""."""
+    match node:
+        case ast.Name(name) if module.variable(node).scope is module.tree:
+            return name
+        case ast.Attribute(holder, name) if start := _global_name(module, holder):
+            return f"{start}.{name}"
+    return ""
+
+
+def _match_args(member: ast.stmt) -> list[str]:
+    """The attributes that a statement in a class offers to patterns such as `case Order(fee)`."""
+    match member:
+        case ast.Assign([ast.Name("__match_args__")]) | ast.AnnAssign(ast.Name("__match_args__")):
+            return [str(node.value) for node in ast.walk(member) if isinstance(node, ast.Constant)]
+    return []
 
 
 def _qualified_name(module: SourceModule, node: ast.stmt) -> str:

@@ -9,7 +9,7 @@ This module finds the syntax trees of those functions, and the classes of those 
 import ast
 import contextlib
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import lru_cache, partial
 from itertools import chain
 from types import FunctionType, MethodType
@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast._commands.fingerprint import bare, definitions, first_line, package, unwrapped
 from pyraft_fast._commands.sources.dependencies import Dependencies, TooMuchSource
 from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule
-from pyraft_fast._commands.sources.names import Names, names_of
+from pyraft_fast._commands.sources.names import LOADED_EARLY, Names, names_of
 from pyraft_fast._commands.sources.spelling import spell
 
 LAYERS_MAX: Final = 100  # wrappers and enclosed functions of one handler
@@ -30,8 +30,10 @@ class HandlerSource(NamedTuple):
 
     checksum: int  # nodes compare this at agreement level 9
     named_checksum: int  # and from level 10 on this, which also ties each source to its name
+    full_checksum: int  # and this if both have it, which follows lazy imports and class patterns
     checksums_by_name: dict[str, int]  # lets a message say which definition differs
     guesses: list[str]  # describes the source that counts only because it may matter
+    has_overlooked: bool = False  # the search for `full_checksum` may find more
 
 
 def source_of(handler: Callable[..., object], declarations: object) -> HandlerSource:
@@ -41,16 +43,46 @@ def source_of(handler: Callable[..., object], declarations: object) -> HandlerSo
     count by their `ascii()` text, which must be the same on every node.
     """
     layers = _layers(handler)
+    names = names_for(handler)
+
+    # Logs hold the older checksums, so each comes from a search by the rules of its time.
+    source = _source_in(names, layers, declarations)
+    if names.with_alias is not names:
+        named = _source_in(names.with_alias, layers, declarations)
+        source = named._replace(checksum=source.checksum)
+    if source.has_overlooked or LOADED_EARLY:
+        full = _source_in(names.full, layers, declarations)
+        source = full._replace(checksum=source.checksum, named_checksum=source.named_checksum)
+    return source
+
+
+def names_for(handler: Callable[..., object]) -> Names:
+    """The names of a handler's program."""
     # The package of the function behind the wrappers belongs to the program, wherever it is
     # installed.
     underlying = next(iter(unwrapped(handler)), handler)
-    names = names_of(package(getattr(underlying, "__module__", None)))
+    return names_of(package(getattr(underlying, "__module__", None)))
 
-    source = _source_in(names, layers, declarations)
-    if names.with_alias is names:
-        return source
-    # Logs hold the checksums of level 9, so only the others may take `Node` for a `RaftNode`.
-    return _source_in(names.with_alias, layers, declarations)._replace(checksum=source.checksum)
+
+def globals_used_by(names: Names, code: Iterable[object]) -> set[tuple[str, str]]:
+    """The global names that these functions and classes may use, each with its module."""
+    layers = [layer for part in code for layer in _layers(part)]
+    dependencies = Dependencies(names)
+    try:
+        for layer in layers:
+            for module, node in _definitions(names, layer) if type(layer) is FunctionType else ():
+                dependencies.add_function(module, node, is_wrapped=False)
+            for module, kind in _classes(names, layer):
+                dependencies.add_owner(module, kind)
+        dependencies.checksum()
+    except TooMuchSource, RecursionError:
+        return {
+            (module.name, name)
+            for module in names.imported
+            for scope, name in module.bindings
+            if scope is module.tree
+        }
+    return dependencies.globals_used
 
 
 def _source_in(names: Names, layers: list[Any], declarations: object) -> HandlerSource:
@@ -62,7 +94,7 @@ def _source_in(names: Names, layers: list[Any], declarations: object) -> Handler
     is_wrapped = not all(places) or any(type(layer) is partial for layer in layers)
     owners = [place for layer in layers for place in _classes(names, layer)]
     if not any(places):
-        return HandlerSource(0, 0, {}, [])
+        return HandlerSource(0, 0, 0, {}, [])
     return _count(names, tuple(chain(*places)), tuple(owners), is_wrapped, ascii(declarations))
 
 
@@ -93,11 +125,14 @@ def _count(
             dependencies.add_words([declarations, *spell(node)])
             dependencies.add_files(module)
         checksum = dependencies.checksum()
+    named_checksum = dependencies.named_checksum()
     return HandlerSource(
         checksum,
-        dependencies.named_checksum(),
+        named_checksum,
+        named_checksum,
         dependencies.checksums_by_name(),
         sorted(dependencies.guesses),
+        dependencies.has_overlooked,
     )
 
 

@@ -40,8 +40,11 @@ NODE_MAKERS: Final = ("RaftNode", "make_default_node")
 NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")  # the header of a subclass
 NODE_ALIAS: Final = "pyraft_fast.Node"  # another name of `RaftNode`
 ALIAS_IMPORT: Final = re.compile(r"pyraft_fast(\.| import (\([^)]*|.*)| as (?s:.*)\.)\bNode\b")
+LAZY_IMPORT: Final = re.compile(r"lazy +(from|import)\b|__lazy_modules__")
 # The meaning of an expression. A str is the full name of something in a library.
 type Target = Variable | SourceModule | str
+# The modules that have run only because `lazy_imports` has loaded them.
+LOADED_EARLY: Final[set[str]] = set()
 
 
 class Names:
@@ -51,11 +54,13 @@ class Names:
     installed in site-packages, where all other packages are libraries.
 
     `knows_alias` makes NODE_ALIAS count as a `RaftNode`. The fingerprints of level 9 lack that.
+    `is_full` asks for the rules of `full_source`, which also sees the modules in LOADED_EARLY.
     """
 
-    def __init__(self, home: str, knows_alias: bool = False) -> None:
+    def __init__(self, home: str, knows_alias: bool = False, is_full: bool = False) -> None:
         self._home = home
         self._knows_alias = knows_alias
+        self.is_full = is_full
         self._modules: dict[str, SourceModule | None] = {}
         self._resolved: dict[ast.AST, list[Target]] = {}
         self._uses: dict[tuple[Variable, str], list[Place]] = {}
@@ -64,7 +69,12 @@ class Names:
     def with_alias(self) -> Names:
         """Names that know NODE_ALIAS, or these if the program does not import it."""
         is_used = any(ALIAS_IMPORT.search(module.text) for module in self.imported)
-        return Names(self._home, knows_alias=True) if is_used else self
+        return Names(self._home, knows_alias=True, is_full=self.is_full) if is_used else self
+
+    @cached_property
+    def full(self) -> Names:
+        """The names by the rules of `full_source`."""
+        return Names(self._home, is_full=True).with_alias
 
     def module(self, name: str) -> SourceModule | None:
         """A module of the program, or None for any other."""
@@ -85,6 +95,8 @@ class Names:
         """The program's modules that have run. Only they can have changed a variable."""
         names = ["__main__"]
         for name, module in sys.modules.copy().items():
+            if name in LOADED_EARLY and not self.is_full:
+                continue
             with contextlib.suppress(AttributeError, TypeError):
                 # An ordinary look at a lazy module would import it.
                 variables = object.__getattribute__(module, "__dict__")
@@ -94,6 +106,12 @@ class Names:
                     names.append(name)
         modules = [found for name in names if (found := self.module(name))]
         return sorted(modules, key=lambda module: module.path)  # nodes may import in another order
+
+    @cached_property
+    def has_lazy_imports(self) -> bool:
+        """Whether any of the program's modules that have run may import lazily."""
+        is_default = sys.get_lazy_imports() == "all"
+        return is_default or any(LAZY_IMPORT.search(module.text) for module in self.imported)
 
     def files_checksum(self, module: SourceModule) -> int:
         """Checksum all Python files of a module's outermost package, or else of its folder tree.

@@ -13,7 +13,7 @@ may lack it because they are still awaited (`silent`).
 
 Fingerprints
 ------------
-A handler without a stated version counts as version 1, and has up to four fingerprints. They are
+A handler without a stated version counts as version 1, and has up to five fingerprints. They are
 separate checksums by separate algorithms, and 0 means unknown. Logs hold them, so an algorithm can
 never be corrected. A later level adds one that notices more edits instead:
 
@@ -22,6 +22,7 @@ never be corrected. A later level adds one that notices more edits instead:
     reach          4            the expression of a computed constant: `FEE = int(environ["FEE"])`
     source         9            `RATES["us"] = 7` somewhere else, if the handler reads `RATES`
     named_source   10           `Trial.fee` and `Standard.fee` swap their bodies
+    full_source    10           the property `fee`, if the handler says `case Order(fee=fee)`
 
 `a.is_same(b)` requires equal version numbers. Unless either version is stated, it also compares one
 fingerprint: the last in this table that both have. So it is not transitive. Two offers that differ
@@ -295,6 +296,9 @@ def _is_settled(
     if not best.source or handler_version.stated:
         return True
     if best.named_source and not handler_version.named_source:
+        return False
+    # A new version ends a suspension, so we add `full_source` only if it covers more source.
+    if best.full_source not in (0, best.named_source) and not handler_version.full_source:
         return False
 
     # Case 3. `source` is the same on all versions of Python, but `reach` may change when Python is

@@ -8,7 +8,7 @@ The agreement may name another version of a handler than the newest, so a node o
 
 If an entry needs a version that is not among them, applying it raises `CannotApply`.
 
-We compute all four fingerprints of a version, since the cluster may be at any level.
+We compute all five fingerprints of a version, since the cluster may be at any level.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -20,6 +20,7 @@ from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.sources.handlers import source_of
+from pyraft_fast._commands.sources.lazy_imports import load_lazy_imports
 from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store.agreement import HandlerVersion, key_of
@@ -104,6 +105,8 @@ def _offer_of(
     Also return the checksum of each definition that it depends on, so that `pyraft-fast versions`
     can say what was edited. Machines and stated versions are not compared by source, and have none.
     """
+    if not spec.machine:  # the node's start has done this, unless the handler was added later
+        load_lazy_imports([declared(function).adapts or function])
     handler_version = handler_version_of(function, version, is_stated)
     definitions: Definitions = {}
     if not (spec.machine or is_stated):
@@ -111,7 +114,7 @@ def _offer_of(
         definitions = source.checksums_by_name
         handler_version = handler_version._replace(
             source=source.checksum, named_source=source.named_checksum
-        )
+        ).with_full_source(source.full_checksum)
         if source.guesses:  # source that counts only because it might be used, as by `getattr`
             logger.warning(
                 "handler %r gets code or values in a way that cannot be followed, so its code "
@@ -199,8 +202,10 @@ class Functions:
         # A stated version 1 would match any code, but these entries were written without it.
         former = declared(known[0][1]).former if known else None
         if former is not None and any(
-            function is former and handler_version in self._spellings(own, function)
+            handler_version in (one, one.with_full_source(0))
             for own, function in known
+            if function is former
+            for one in self._spellings(own, function)
         ):
             return former
         for own, function in known:
@@ -230,7 +235,10 @@ class Functions:
             else:
                 describe = partial(handler_version_of, function, own.version, own.stated)
                 pairs = [(other.code, other.reach) for other in in_other_dialects(describe)]
-            self._dialects[own] = [own._replace(code=code, reach=reach) for code, reach in pairs]
+            self._dialects[own] = [
+                own._replace(code=code, reach=reach).with_full_source(own.full_source)
+                for code, reach in pairs
+            ]
         yield from self._dialects[own]
 
     def newest(self, key: str) -> Function | None:

@@ -73,6 +73,12 @@ class Release:
     def rules(self) -> MachineRules:
         return self.machine._work.current_rules()
 
+    def program_code(self) -> list[Callable[..., object]]:
+        """The class, and those of its functions that a node calls."""
+        steps = [converter.function for converter in self.shape.converters.values()]
+        commands = [method.function for method in self.methods.values()]
+        return [self.shape.kind, *commands, *steps, self.shape.kind.migrate]
+
     # Its stores
 
     @property

@@ -154,3 +154,23 @@ def test_the_names_of_definitions_count_from_level_10_on() -> None:
     assert agreed_at(10, nameless, named, named, named) == named
     assert agreed_at(10, nameless, named, named, twin) == ("2",)
     assert named.known_fields() == [1, 7, False, 7, (), 7], "a group with 0.9 reads these"
+
+
+def test_the_full_source_counts_once_release_0_11_has_left() -> None:
+    released = HandlerVersion(1, 7, False, 7, (), 7, named_source=7)
+    full, edited = released.with_full_source(2**32 - 1), released.with_full_source(8)
+    assert isinstance(agreed_at(11, released, full, released, released), HandlerVersion)
+    assert agreed_at(11, released, full, full, full) == full
+    assert agreed_at(11, full, released, full, full) == full, "a node may go back"
+    assert agreed_at(11, full, full, full, edited) == ("2",)
+
+    agreement = Agreement(11, {"price": full})
+    assert read_agreement(agreement.encode()) == agreement
+    assert decode(encode(Program(11, {"price": (full,)}))).offers == {"price": (full,)}
+
+
+def test_a_full_source_that_adds_nothing_leaves_the_agreement_alone() -> None:
+    released = HandlerVersion(1, 7, False, 7, (), 7, named_source=7)
+    full, edited = released.with_full_source(7), released.with_full_source(8)
+    assert agreed_at(11, released, full, full, full) == released
+    assert agreed_at(11, released, full, full, edited) == ("2",)

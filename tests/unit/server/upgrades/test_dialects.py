@@ -78,8 +78,13 @@ def test_a_handler_runs_the_log_that_any_python_has_written(functions, logged, n
 
 def test_a_node_announces_only_the_usual_fingerprints(functions):
     functions.find("plain", HandlerVersion(1, 7, False))  # this computes the others
-    offers = functions.scan()
-    assert {name: (offer.code, offer.reach) for name, (offer,) in offers.items()} == USUAL
+    offers = {name: offer.without_names() for name, (offer,) in functions.scan().items()}
+    assert {name: (offer.code, offer.reach) for name, offer in offers.items()} == USUAL
+
+
+def test_no_dialect_hides_another_full_source(functions):
+    (own,) = functions.scan()["plain"]
+    assert functions.find("plain", own.with_full_source(own.full_source + 1)) is None
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ import pytest
 
 from pyraft_fast._commands import fingerprint, reach
 from pyraft_fast._commands.sources import dependencies, modules
+from pyraft_fast._commands.sources.names import LOADED_EARLY
 from pyraft_fast._commands.sources.spelling import spell
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast.worker.redis_worker import RedisWorker
@@ -32,6 +33,7 @@ FACTORY = "def make(fee):\n def run(node, words): return fee\n return run\n"
 BANK = (
     "class Bank:\n def __init__(self, fee): self.fee = fee\n def run(self, *_): return self.fee\n"
 )
+ORDER = "class Order:\n @property\n def fee(self): return 100\n def unused(self): return 777\n"
 
 
 def handler(top, body="return 1"):
@@ -41,6 +43,22 @@ def handler(top, body="return 1"):
 # Each has the modules `jobs`, whose `run` is the handler, `steps` and `plugin`. The edit is of 100.
 FOLLOWED = {
     "record": [handler("class A:\n n = 100\n def unused(self): self.n = 777", "return A().n")],
+    "class pattern": [handler(ORDER, "\n match Order():\n  case Order(fee=fee): return fee")],
+    "positional pattern": [
+        handler(
+            f"{ORDER} __match_args__ = ('fee',)", "\n match Order():\n  case Order(fee): return fee"
+        )
+    ],
+    "hasattr": [handler(ORDER, "return hasattr(Order(), 'fee')")],
+    "lazy from": [handler("lazy from steps import add", "return add()"), ADD],
+    "lazy import": [handler("lazy import steps", "return steps.add()"), ADD],
+    "type alias": [handler("type Cents = tuple[100]", "return Cents.__value__")],
+    "generic": [handler("class Box[T]:\n def get[U](self): return 100", "return Box[int]().get()")],
+    "template": [handler(ADD, "return t'{add()!r:>{len(words)}}'")],
+    "bare exceptions": [
+        handler("class Low(Exception): n = 100", "\n try: pass\n except KeyError, Low: pass")
+    ],
+    "unpacking comprehension": [handler(ADD, "return {**add() for _ in [*w for w in words]}")],
     "factory's default": [f"{FACTORY.replace('(fee)', '(fee=100)')}run = make()"],
     "decorator's argument": [handler(f"{FEE}@fee(777)\ndef other(): pass\n@fee(100)")],
     "helper's decorator": [handler(f"{FEE}@fee(100)\ndef add(): return 1", "return add()")],
@@ -137,6 +155,7 @@ def handler_version_of(tmp_path, monkeypatch):
             worker.handler["run"] = jobs.run if "write_h" in texts[0] else [jobs.run, "we", 0, 0]
             return Functions({0: worker}).scan()["run"][0]
         finally:
+            LOADED_EARLY.clear()
             for name in MODULES:
                 sys.modules.pop(name, None)
             fingerprint.module_tree.cache_clear()
@@ -146,7 +165,7 @@ def handler_version_of(tmp_path, monkeypatch):
     return handler_version_of
 
 
-@pytest.mark.parametrize("style", sample(20, PROGRAMS))
+@pytest.mark.parametrize("style", sample(30, PROGRAMS))
 def test_an_edit_counts_if_it_may_matter(handler_version_of, caplog, style):
     program = PROGRAMS[style]
     before = handler_version_of(program)
@@ -164,6 +183,34 @@ def test_a_module_without_a_file_or_a_loader_has_no_source(tmp_path, monkeypatch
     # `inspect` looks for a missing file only if it has once cached its lines.
     monkeypatch.setitem(linecache.cache, module.__file__, (5, 0.0, ["pass\n"], module.__file__))
     assert modules.load("vanished", module.__file__).text == ""
+
+
+# The lazy import runs `plugin`, which registers a function.
+LAZY_REGISTRY = [
+    handler("lazy from steps import STEPS", "return STEPS['add']()"),
+    f"{REGISTRY}import plugin",
+    f"from steps import step\n@step\n{ADD}",
+]
+
+
+@pytest.mark.parametrize(
+    ("program", "source", "named_source"),
+    [(FOLLOWED["class pattern"], 35311755, 2587482889), (LAZY_REGISTRY, 4142016166, 453660358)],
+)
+def test_an_edit_that_release_0_11_overlooked_counts_without_changing_its_fingerprints(
+    handler_version_of, program, source, named_source
+):
+    before = handler_version_of(program, imports=())
+    assert (before.source, before.named_source) == (source, named_source)
+    assert before.is_same(before.with_full_source(0))
+    assert not before.is_same(handler_version_of(program, "100", "200", imports=()))
+
+
+def test_a_lazy_import_counts_like_another_whether_it_has_run_or_not(handler_version_of):
+    program = FOLLOWED["lazy from"]
+    eager = handler_version_of(program, "lazy ", "")
+    assert handler_version_of(program) == eager
+    assert handler_version_of([f"{program[0]}add()", ADD]) == eager
 
 
 def test_a_stated_version_ends_the_warning_and_the_comparison(handler_version_of, caplog):
