@@ -36,7 +36,8 @@ class PingMonitor(raft.RaftNode):
     async def check(self, target):
         host, _, port = target.rpartition(":")
         try:
-            _, writer = await asyncio.wait_for(asyncio.open_connection(host, int(port)), 1.0)
+            async with asyncio.timeout(1):
+                _, writer = await asyncio.open_connection(host, int(port))
             writer.close()
             fails = 0
         except TimeoutError, OSError, ValueError:

@@ -7,7 +7,7 @@ import uuid
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -241,7 +241,7 @@ def test_a_job_that_is_given_back_returns_after_a_pause() -> None:
 
 
 def test_a_worker_gets_the_runs_of_a_schedule() -> None:
-    names = {"Schedule": Schedule, "datetime": datetime, "timezone": timezone, "uuid": uuid}
+    names = {"Schedule": Schedule, "datetime": datetime, "UTC": UTC, "uuid": uuid}
     runs = []
 
     async def work(cluster: Cluster) -> None:

@@ -48,7 +48,7 @@ class Timers[M = Any](Mapping[Any, Timer]):
 
     A timer replaces an earlier one with the same key. Keys are compared as text, and a timer that
     is set without a key gets a unique one. The field is a mapping of the waiting timers by key.
-    Write `Timers["Shop"]` to have their calls type-checked.
+    Write `Timers[Shop]` to have their calls type-checked.
 
     Timers run in the order of their times, and then of their keys. An argument that you leave out
     gets the default of the release that runs the timer. Arguments are validated again at that time,
