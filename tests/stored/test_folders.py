@@ -30,7 +30,8 @@ from tests.stored.releases import COMMITS
 from tests.support.samples import IS_LONG
 
 # `make test` opens these, and every release's single node.
-QUICK: Final = {"three-05", "groups-08", "migration-04", "archive-05", "backup-06"}
+QUICK: Final = {"three-05", "migration-04", "archive-05"}
+QUICK_RESTARTS: Final = {"node-03"}  # each start takes over a second
 
 
 def stored(*kinds: str) -> list[Any]:
@@ -48,7 +49,7 @@ class Opened:
 
     def __init__(self, name: str, place: Path) -> None:
         self.expected: Expected = unpack(name, place)
-        self.place = place
+        self.name, self.place = name, place
         self.nodes = [
             Node(nid, place / f"n{nid}", free_ports(2 * self.expected.groups), ["program.py"])
             for nid in ("123" if (place / "n3").exists() else "1")
@@ -65,14 +66,22 @@ class Opened:
         for node in self.nodes:
             assert not differences(node, self.expected.reads)
         assert not differences(self.nodes[0], self.expected.writes)
-        for node in self.nodes:
-            kill(node)
-        self.start(*self.nodes)
+        if IS_LONG or self.name in QUICK_RESTARTS:
+            for node in self.nodes:
+                kill(node)
+            self.start(*self.nodes)
         for node in self.nodes:
             assert not differences(node, self.expected.later_reads)
             assert node.info()["raft_digests_differing"] == ""
             assert node.info()["raft_repairs_uncleared"] == "0"
             assert "[ERROR]" not in node.text()
+
+
+class JumpedAhead:
+    """Stands for a lock's token or a value's version, which a restore raises to 16 digits."""
+
+    def __eq__(self, number: object) -> bool:
+        return isinstance(number, int) and number >= 10**15
 
 
 @pytest.fixture
@@ -115,7 +124,9 @@ def test_three_nodes_settle_their_different_logs(folder: Opened, late: str) -> N
 @pytest.mark.parametrize("name", stored("backup", "archive"))
 def test_backup_or_archive_is_restored(folder: Opened) -> None:
     (node,) = folder.nodes
-    words = ["restore", "backup", "-i", "1", "--dir", "n1", "--program", "program.py"]
+    words = ["restore", "backup", "-i", "1", "--dir", "n1"]
+    if (folder.place / "backup").is_dir():  # an archive has writes that must run again
+        words += ["--program", "program.py"]
     done = subprocess.run(
         [sys.executable, "-m", "pyraft_fast", *words],
         cwd=folder.place,
@@ -125,6 +136,9 @@ def test_backup_or_archive_is_restored(folder: Opened) -> None:
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
+    for (command, *_), answer in (*folder.expected.reads, *folder.expected.later_reads):
+        if command in ("config.get", "locks.holder"):
+            answer[-1] = JumpedAhead()
     folder.start(node)
     folder.check()
 

@@ -246,8 +246,9 @@ def three_nodes(writer: Writer) -> None:
     shop.fill(first, "blue")
     writer.kill_and_save(third)
     shop.fill(first, "green")
+    reads = tell(first, shop.questions())  # FCALL is logged, so these come before the last write
     tell(first, [["SET", "last", "acknowledged"]])
-    reads = writer.read(first, shop.questions())
+    reads += writer.read(first, [])
     freeze(second)  # a leader that has lost its links would not even log the next writes
 
     def has_logged(key: str) -> bool:

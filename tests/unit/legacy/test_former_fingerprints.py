@@ -7,7 +7,9 @@ from types import NoneType
 
 import pytest
 
-from pyraft_fast._legacy.machines.former_fingerprints import TEXTS_MAX, spellings
+from pyraft_fast import Machine, write
+from pyraft_fast._legacy.machines.former_fingerprints import TEXTS_MAX, former_codes, spellings
+from pyraft_fast.machines._classes.shape import shape_of
 
 
 class Seat:
@@ -44,3 +46,16 @@ def test_plain_class_keeps_its_repr() -> None:
 def test_every_mix_of_twelve_unions_is_tried() -> None:
     tried = islice(spellings([int | None] * 12), TEXTS_MAX)
     assert len({*map(tuple, tried)}) == 2**12
+
+
+class Sign(Machine):
+    text: str = ""
+
+    @write
+    def pad(self, width: int) -> None:
+        self.text = f"{self.text:{width}}"
+
+
+def test_write_with_a_nested_format_has_its_fingerprints_of_python_3_12_1() -> None:
+    shape = shape_of(Sign)
+    assert (3460708313, 4130913805) in former_codes(shape, shape.methods["pad"])
