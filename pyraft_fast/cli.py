@@ -3,8 +3,8 @@
 User errors are reported in one line on standard error. The exit status is 2 for invalid flags, and
 1 if a node cannot start or had to stop.
 
-Each subcommand imports its own modules. That keeps startup fast, and Ctrl-C during those imports
-exits without a traceback.
+The imports are lazy, so each command loads only its own modules. That keeps startup fast, and
+Ctrl-C during those imports exits without a traceback.
 """
 
 import argparse
@@ -14,10 +14,29 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from importlib import import_module
+lazy import logging
 
 from pyraft_fast._base.refusals import NodePortInUse
 from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
+lazy from pyraft_fast._config.address import may_hold_password
+lazy from pyraft_fast._config.flags import (
+    LOCAL_ADDRESS,
+    FlagParser,
+    NodeParser,
+    join_lists,
+    suggestion,
+)
+lazy from pyraft_fast._node.command_line import parse_default_args
+lazy from pyraft_fast._server.groups.launcher import launch
+lazy from pyraft_fast._server.process import log_output, standalone
+lazy from pyraft_fast._server.process.check import report
+lazy from pyraft_fast._storage.dump import lines
+lazy from pyraft_fast._tools import recover, versions
+lazy from pyraft_fast._tools.bench.run import run as run_bench
+lazy from pyraft_fast._tools.console import dev, state, status
+lazy from pyraft_fast._tools.data import backup, importer, log, purge, rebalance, restore
+lazy from pyraft_fast._tools.replay.command import run as run_replay
+lazy from pyraft_fast.raft import node_of
 
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
 USAGE = """\
@@ -65,10 +84,6 @@ SYNONYMS = {
 
 def _prepare_process() -> None:
     """Make this process fit for a server. It may fork, so call it before the large imports."""
-    import logging
-
-    from pyraft_fast._server.process import log_output, standalone
-
     if os.getpid() == 1:
         standalone.fork_under_init()
     standalone.raise_file_limit()
@@ -89,9 +104,6 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
     gc.set_threshold(*GC_THRESHOLDS)  # before the imports, which create little garbage
-    from pyraft_fast._config.flags import NodeParser, join_lists
-    from pyraft_fast.raft import node_of, parse_default_args
-
     parser = NodeParser(
         prog="pyraft-fast",
         usage=USAGE,
@@ -112,16 +124,12 @@ def run_node(argv: Sequence[str]) -> int:
     parser.add_argument("--default-id", dest="raft_default_id", help=argparse.SUPPRESS)
     args = parse_default_args(parser, join_lists(_flag_file(argv)))
     if args.raft_check:
-        from pyraft_fast._server.process.check import report
-
         settings, warnings = args.raft_checked
         sys.stdout.writelines(f"{line}\n" for line in report(settings, warnings, args.logfile))
         return 0
     if args.raft_config and args.logfile:  # logrotate may send it, and Redis ignores it
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
     if args.raft_group_count > 1 and args.raft_group_number is None:
-        from pyraft_fast._server.groups.launcher import launch
-
         return launch(argv, args)
     node = node_of(args)
     gc.freeze()  # startup objects live forever, and commands create no cycles
@@ -133,9 +141,6 @@ def run_node(argv: Sequence[str]) -> int:
 
 def dump_files(argv: Sequence[str]) -> int:
     """Print a node's files, one record per line."""
-    from pyraft_fast._config.flags import FlagParser
-    from pyraft_fast._storage.dump import lines
-
     parser = FlagParser(prog="pyraft-fast dump", description=dump_files.__doc__)
     parser.add_argument("file", nargs="+", help="a raft_*.log or raft_*.dat file")
     for name in parser.parse_args(argv).file:
@@ -160,65 +165,39 @@ def _put_out(text: str) -> None:
         raise StorageError(f"cannot write the dump: {error.strerror}", error.errno) from None
 
 
-def recover_node(argv: Sequence[str]) -> int:
-    """Make a one-node cluster from a survivor's files; see `recover`."""
-    from pyraft_fast._tools import recover
-
-    return recover.run(argv, sys.stdout, sys.stdin)
-
-
 def bench(argv: Sequence[str]) -> int:
     """Measure nodes and peers; see `bench`."""
     if sys.platform != "linux":
         raise ConfigError("bench needs Linux, because it measures with epoll and /proc")
-    from pyraft_fast._tools.bench.run import run
-
-    return run(argv, sys.stdout, sys.stderr)
+    return run_bench(argv, sys.stdout, sys.stderr)
 
 
 def replay(argv: Sequence[str]) -> int:
     """Run the log of a node through a program's handlers; see `replay`."""
-    from pyraft_fast._tools.replay.command import run
-
     gc.set_threshold(*GC_THRESHOLDS)
-    return run(argv, _put_out, sys.stderr)
-
-
-def show_log(argv: Sequence[str]) -> int:
-    """Print the commands in a node's folder or an archive; see `_tools.data.log`."""
-    from pyraft_fast._tools.data.log import run
-
-    return run(argv, _put_out, sys.stderr)
-
-
-def _tool(module: str) -> Callable[[Sequence[str]], int]:
-    """The command that calls `run(argv, out)` in this module of `_tools`."""
-    return lambda argv: import_module(f"pyraft_fast._tools.{module}").run(argv, sys.stdout)
+    return run_replay(argv, _put_out, sys.stderr)
 
 
 COMMANDS: dict[str, Callable[[Sequence[str]], int]] = {
-    "backup": _tool("data.backup"),
+    "backup": lambda argv: backup.run(argv, sys.stdout),
     "bench": bench,
-    "dev": _tool("console.dev"),
+    "dev": lambda argv: dev.run(argv, sys.stdout),
     "dump": dump_files,
-    "import": _tool("data.importer"),
-    "purge": _tool("data.purge"),
-    "rebalance": _tool("data.rebalance"),
-    "recover": recover_node,
+    "import": lambda argv: importer.run(argv, sys.stdout),
+    "purge": lambda argv: purge.run(argv, sys.stdout),
+    "rebalance": lambda argv: rebalance.run(argv, sys.stdout),
+    "recover": lambda argv: recover.run(argv, sys.stdout, sys.stdin),
     "replay": replay,
-    "restore": _tool("data.restore"),
-    "log": show_log,
-    "state": _tool("console.state"),
-    "status": _tool("console.status"),
-    "versions": _tool("versions"),
+    "restore": lambda argv: restore.run(argv, sys.stdout),
+    "log": lambda argv: log.run(argv, _put_out, sys.stderr),
+    "state": lambda argv: state.run(argv, sys.stdout),
+    "status": lambda argv: status.run(argv, sys.stdout),
+    "versions": lambda argv: versions.run(argv, sys.stdout),
 }
 
 
 def _no_command(word: str) -> ConfigError:
     """The error for a first argument that is neither a command nor a flag."""
-    from pyraft_fast._config.address import may_hold_password
-    from pyraft_fast._config.flags import LOCAL_ADDRESS, suggestion
-
     if may_hold_password(word):
         return ConfigError("an address is not a command; try `pyraft-fast status ADDRESS`")
     if word.endswith(".py"):

@@ -13,7 +13,7 @@ import time
 from typing import Final
 
 from pyraft_fast.errors import CommandError, RaftException, WrongType
-from pyraft_fast.future import Future
+lazy from pyraft_fast.future import Future
 
 __all__ = [
     "CONF_LOG_FILE_MAX",

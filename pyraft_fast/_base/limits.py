@@ -117,6 +117,7 @@ HISTORY_SEGMENTS_MAX: Final = 512  # `restore` holds them all open
 HISTORY_SNAPSHOTS_MAX: Final = 16  # besides the oldest
 PYRAFT_FILE_BYTES_MAX: Final = 256 * MIB  # snapshot text of the original pyraft
 DIGESTS_BYTES_MAX: Final = 60 * KIB  # one digest report
+DOWN_MS: Final = 5000  # of silence, until a member counts as down; each is heard every second
 HEARTBEAT_MS_MIN: Final = 10  # the length of a consensus tick
 HEARTBEAT_MS_MAX: Final = 60_000
 ELECTION_TIMEOUT_MS_MAX: Final = 600_000

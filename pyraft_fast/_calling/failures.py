@@ -32,9 +32,9 @@ from pyraft_fast.errors import (
     blend,
     read_failure,
 )
-from pyraft_fast.machines._execution.raised import unpack_object
 from pyraft_fast.protocol._failures import Details, imported_class, read_details, subclasses_of
 from pyraft_fast.protocol._failures import RemoteTraceback as RemoteTraceback
+lazy from pyraft_fast.machines._execution.raised import unpack_object
 
 Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
 

@@ -33,7 +33,7 @@ Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a mono
 import random
 from collections.abc import Sequence
 from math import inf
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyraft_fast._calling.failures import OURS
 from pyraft_fast._calling.sessions import ClientSession, ClusterClock, Sessions
@@ -46,7 +46,9 @@ from pyraft_fast.errors import (
     TooLate,
     Uncertain,
 )
-from pyraft_fast.machines._classes.method import Method
+
+if TYPE_CHECKING:  # a NamedTuple would resolve a lazy import
+    from pyraft_fast.machines._classes.method import Method
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
 # A client leaves a node that is silent for this long. A healthy one replies within half of it.

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable
 from functools import cache
 from typing import Any, Final
+lazy import ctypes
 
 from pyraft_fast.errors import StartError
 
@@ -152,8 +153,6 @@ def _keep_hub(is_needed: Callable[[], bool]) -> Any:
 
 def _never_free(hub_loop: object) -> None:
     """gevent 26.9 writes to a thread's loop after it has freed it, which corrupts the heap."""
-    import ctypes
-
     ctypes.pythonapi.Py_IncRef(ctypes.py_object(hub_loop))
 
 

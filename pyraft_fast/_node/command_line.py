@@ -23,12 +23,12 @@ from pyraft_fast._config.flags import LOCAL_ADDRESS
 from pyraft_fast._config.passwords import is_pipe, trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._node.log_format import configure_logging
-from pyraft_fast._node.never_started import expect_start
 from pyraft_fast._output.development import is_under_dev, with_dev_flags
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._server.groups.interface import is_launched, launch_groups
 from pyraft_fast._version import VERSION
 from pyraft_fast.errors import ConfigError, RaftException
+lazy from pyraft_fast._node.never_started import expect_start
+lazy from pyraft_fast._server.groups.interface import is_launched, launch_groups
 
 LOGGER = "pyraft_fast.raft"  # the public name, which appears in log lines
 # Settings that have another name in the parsed arguments. Programs may have a --password-file.

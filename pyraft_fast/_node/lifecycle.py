@@ -47,10 +47,10 @@ from pyraft_fast.errors import NoAnswer, RaftException, StartError, StorageError
 from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
+lazy from pyraft_fast._server.web.server import Web
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # a dataclass would resolve a lazy import
     from pyraft_fast._server.shared_node.shared_node import Assignment, SharedNode
-    from pyraft_fast._server.web.server import Web
 
 JOIN_SECONDS: Final = 2.0  # how long to wait for a stopping worker's threads
 HTTP_BACKLOG: Final = 64
@@ -398,8 +398,6 @@ class Lifecycle(DataView):
         """Serve `--http`. This comes first, so that health checks can see the node starting."""
         if self.settings.http is None:
             return
-        from pyraft_fast._server.web.server import Web  # slow to import
-
         host, port = parse_address(self.settings.http)
         listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
 

@@ -25,6 +25,7 @@ def _join_group(settings: Settings) -> None:
 
 def _add_zookeeper(settings: Settings, port: int) -> None:
     """Add the parts of the ZooKeeper program. Other nodes do not load them."""
+    # Not a `lazy import`: it imports `Node`, which is a cycle if a program turns those off.
     from pyraft_fast._server.zookeeper.server import Server, Tree
 
     # Existing logs and snapshots of this program have the lock of leader tasks.

@@ -20,6 +20,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from typing import Final, NamedTuple
+lazy import ctypes
 
 from pyraft_fast._native._system import IS_LINUX as IS_LINUX
 from pyraft_fast._native._system import STEADY_CLOCK
@@ -209,8 +210,6 @@ def signal_when_orphaned(number: int) -> Callable[[], object]:
     """A `preexec_fn` that makes the child get this signal when our process dies."""
     if not IS_LINUX:
         return partial(_fork_watcher, _pipe_to_children()[0], number)
-    import ctypes
-
     return partial(ctypes.CDLL(None).prctl, PR_SET_PDEATHSIG, number)
 
 

@@ -48,7 +48,7 @@ Invariants
 - A forked child never uses its parent's connections or sessions.
 """
 
-from pyraft_fast.client._coroutines import AsyncClient
-from pyraft_fast.client._threads import Client
+lazy from pyraft_fast.client._coroutines import AsyncClient
+lazy from pyraft_fast.client._threads import Client
 
 __all__ = ["AsyncClient", "Client"]

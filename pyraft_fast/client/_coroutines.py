@@ -26,7 +26,6 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._calling.async_connection import AsyncConnection, within
-from pyraft_fast._calling.methods import Calls
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._commands.raft_spellings import respelled
@@ -34,11 +33,12 @@ from pyraft_fast._config.address import Address
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
 from pyraft_fast.client._rules import CONNECT_SECONDS, ClusterOperation, ClusterState, PoolKey
-from pyraft_fast.client._threads import snapshot_through
-from pyraft_fast.client._typed import call_sender
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._classes.machine import Machine
+lazy from pyraft_fast._calling.methods import Calls
+lazy from pyraft_fast.client._threads import snapshot_through
+lazy from pyraft_fast.client._typed import call_sender
+lazy from pyraft_fast.machines._classes.machine import Machine
 
 if TYPE_CHECKING:
     from typing import Self

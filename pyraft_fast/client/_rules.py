@@ -48,7 +48,6 @@ from pyraft_fast.client._binding import (
     Sighting,
 )
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
-from pyraft_fast.client._typed import packed
 from pyraft_fast.errors import (
     CommandError,
     Moved,
@@ -63,6 +62,7 @@ from pyraft_fast.errors import (
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import has_parts, unpack_plain
 from pyraft_fast.read_level import parse_level
+lazy from pyraft_fast.client._typed import packed
 
 logger = get_logger(__name__)
 

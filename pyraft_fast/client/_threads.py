@@ -20,14 +20,11 @@ import traceback
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Self
 
-from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._config.address import Address
-from pyraft_fast._output.progress import ProgressLine
-from pyraft_fast.client._backups import fetch
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
 from pyraft_fast.client._groups import GroupMap
@@ -39,13 +36,14 @@ from pyraft_fast.client._rules import (
     PoolKey,
 )
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.client._typed import call_sender
 from pyraft_fast.errors import CommandError, RaftException
-from pyraft_fast.future import Future
-from pyraft_fast.machines._classes.machine import Machine
-
-if TYPE_CHECKING:
-    from typing import Self
+lazy from pyraft_fast._calling.methods import Waiting
+lazy from pyraft_fast._calling.snapshots import read_copy, spooled
+lazy from pyraft_fast._output.progress import ProgressLine
+lazy from pyraft_fast.client._backups import fetch
+lazy from pyraft_fast.client._typed import call_sender
+lazy from pyraft_fast.future import Future
+lazy from pyraft_fast.machines._classes.machine import Machine
 
 REFRESH_WAIT_SECONDS: Final = 0.5  # short, because refreshing the members delays an answer
 
@@ -359,12 +357,6 @@ def snapshot_through[M: Machine](
     A download must stay with one node, while the caller's client must remain free to fail over. So
     we use a temporary client with the same settings.
     """
-    # This imports the node's storage code, which most clients never need.
-    from pyraft_fast._calling.snapshots import (
-        read_copy,
-        spooled,
-    )
-
     own = Client.__new__(Client)
     own.timeout = client.timeout
     own.silence = client.silence

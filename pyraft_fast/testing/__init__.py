@@ -39,36 +39,11 @@ Fuzzing
 `_fuzzer` has hypothesis generate sequences of `_steps`, with arguments from `_values`.
 
 The public names are those in `__all__`. They are imported on first use, because pytest loads this
-package for every test suite, and because hypothesis is optional.
+package for every test suite.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from pyraft_fast.testing._cluster import Cluster, NotCompared
-    from pyraft_fast.testing._fuzzer import Fails, commands, fuzz
-    from pyraft_fast.testing._report import Differs
+lazy from pyraft_fast.testing._cluster import Cluster, NotCompared
+lazy from pyraft_fast.testing._fuzzer import Fails, commands, fuzz
+lazy from pyraft_fast.testing._report import Differs
 
 __all__ = ["Cluster", "Differs", "Fails", "NotCompared", "commands", "fuzz"]
-
-_MODULE_BY_NAME = {
-    "Cluster": "_cluster", "Differs": "_report", "Fails": "_fuzzer", "NotCompared": "_cluster",
-    "commands": "_fuzzer", "fuzz": "_fuzzer",
-}  # fmt: skip
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> Any:
-        """Load a public name from its module."""
-        if name not in _MODULE_BY_NAME:
-            raise AttributeError(f"module 'pyraft_fast.testing' has no attribute {name!r}")
-        try:
-            return getattr(import_module(f"pyraft_fast.testing.{_MODULE_BY_NAME[name]}"), name)
-        except ModuleNotFoundError as error:
-            if error.name != "hypothesis":
-                raise
-            raise ImportError(
-                f"{name} generates commands with hypothesis, which is not installed: "
-                "pip install hypothesis"
-            ) from None

@@ -9,12 +9,13 @@ print the result as a test that the user can paste.
 import warnings
 from collections.abc import Callable
 from functools import partial
+from importlib.util import find_spec
 from itertools import chain
 from typing import Annotated, Any, Final, get_origin
 
-from hypothesis import HealthCheck, Phase, Verbosity, find, given, seed, settings
-from hypothesis import strategies as st
-from hypothesis.errors import NoSuchExample, Unsatisfiable
+lazy from hypothesis import HealthCheck, Phase, Verbosity, find, given, seed, settings
+lazy from hypothesis import strategies as st
+lazy from hypothesis.errors import NoSuchExample, Unsatisfiable
 
 from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
@@ -24,7 +25,7 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.answer import Answer
 from pyraft_fast.testing._cluster import Cluster
 from pyraft_fast.testing._steps import ClusterEvent, CommandStep, Step, source_of_test
-from pyraft_fast.testing._values import Overrides, Strategy, values_of
+lazy from pyraft_fast.testing._values import Overrides, Strategy, values_of
 
 EXAMPLES: Final = 100
 STEPS_MAX: Final = 30
@@ -46,6 +47,15 @@ class Fails(AssertionError):
     """A command sequence failed. The message contains a test that reproduces it."""
 
 
+def _demand_hypothesis(name: str) -> None:
+    """It is optional, and imported lazily so that `help()` and `import *` work without it."""
+    if find_spec("hypothesis") is None:
+        raise ImportError(
+            f"{name} generates commands with hypothesis, which is not installed: "
+            "pip install hypothesis"
+        )
+
+
 def commands(
     *machines: type[Machine], values: Overrides | None = None, steps_max: int = STEPS_MAX
 ) -> st.SearchStrategy[list[Step]]:
@@ -54,6 +64,7 @@ def commands(
     Arguments are generated from the annotations. `values` overrides the strategy for a parameter
     name, a field name or a type: `{"amount": st.integers(1, 5)}`.
     """
+    _demand_hypothesis("commands")
     overrides = values or {}
     writes: list[Strategy] = []
     reads: list[Strategy] = []
@@ -126,6 +137,7 @@ def fuzz(
 
     `examples` is the number of sequences, and `values` is as for `commands`.
     """
+    _demand_hypothesis("fuzz")
     __tracebackhide__ = True
     Cluster(*machines).close()  # report an invalid machine directly
     for machine in machines:

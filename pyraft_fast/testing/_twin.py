@@ -21,6 +21,12 @@ from typing import Any, Final
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.testing._breakpoints import skipping_breakpoints
 
+# These must not be imported before `shift_clock` has run.
+lazy from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
+lazy from pyraft_fast.testing._history import History
+lazy from pyraft_fast.testing._programs import ProgramCode
+lazy from pyraft_fast.testing._replay import replay_log
+
 END: Final = b""
 FAILED: Final = b"failed"
 BLOCK_BYTES: Final = 1 << 20
@@ -74,12 +80,6 @@ def shift_clock() -> None:
 
 def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     """Import a request's program, replay its log, and return each command's packed result."""
-    # These are imported late, so that `shift_clock` has run by then.
-    from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
-    from pyraft_fast.testing._history import History
-    from pyraft_fast.testing._programs import ProgramCode
-    from pyraft_fast.testing._replay import replay_log
-
     path, machines, handlers, base = request
     sys.path[:] = path
     environment = type(os.environ)

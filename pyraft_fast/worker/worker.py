@@ -15,6 +15,7 @@ from pyraft_fast._commands.table import CALLBACKS, HandlerDict, Table
 from pyraft_fast._config.passwords import passwords_in
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker._listener import CONNECTIONS_MAX, Listener, WorkerHost, serve
+lazy from pyraft_fast.protocol.resp import resp_io
 
 
 class RespProtocol:
@@ -22,8 +23,6 @@ class RespProtocol:
 
     def open_io(self, handle: socket.socket) -> Any:
         """An io object with read, write, raw_write and close on `handle`."""
-        from pyraft_fast.protocol.resp import resp_io  # only additional workers need it
-
         return resp_io(handle)
 
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -72,7 +73,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},
-    "cli": {"_config", "_server", "_server.groups", "_storage", "raft"}
+    "cli": {"_config", "_node.command_line", "_server", "_server.groups", "_storage", "raft"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},
     "__main__": {"cli"},
@@ -136,6 +137,22 @@ with Node("1", sys.argv[1], folder=sys.argv[2]) as node:
     node.request("SET", "key", "value")
     print(*sys.modules)
 """
+
+PLAIN_CLIENT = """
+import sys
+from pyraft_fast.client import Client
+
+Client("127.0.0.1:5010")  # it connects only for a command
+print(*sys.modules)
+"""
+
+# Where `lazy import` is allowed. Code that applies the log or runs in a forked child must not use
+# it (law 5). Those that a node loads, from `common` on, have lazy names only for other work.
+MAY_BE_LAZY = (
+    "cli", "client", "testing", "_tools",
+    "common", "worker.worker", "_calling.failures", "_ipc.os_threads", "_node", "_runtime.platform",
+    "_server.groups.interface", "_server.shared_node", "_storage.inputs",
+)  # fmt: skip
 
 # The standard modules that the core may import. It must have no I/O, clock or randomness.
 CORE_STDLIB = {
@@ -253,17 +270,41 @@ def test_a_plain_node_loads_no_optional_part(tmp_path: Path) -> None:
 
 
 def test_consensus_and_clients_load_no_library_of_the_tools() -> None:
-    """The filter makes our lazy imports eager, since they could load such a library later."""
+    """The filter makes our modules' lazy imports eager, since they could load one later."""
     names = [name for name in NAMES if name.startswith(("_consensus", "client"))]
     code = (
         "import importlib, sys\n"
-        "sys.set_lazy_imports_filter(lambda importer, *_: not importer.startswith('pyraft_fast'))\n"
+        "sys.set_lazy_imports_filter(lambda importer, *_: 'pyraft_fast.' not in importer)\n"
         f"for name in {names}: importlib.import_module('pyraft_fast.' + name)\n"
         "print(*sys.modules)\n"
     )
     loaded = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
     assert "pyraft_fast._consensus.driver" in loaded
     assert not {"psutil", "rich", "threadpoolctl"} & {*loaded}
+
+
+def test_a_client_loads_neither_machines_nor_asyncio() -> None:
+    loaded = subprocess.check_output([sys.executable, "-c", PLAIN_CLIENT], cwd=ROOT, text=True)
+    unwanted = {"asyncio", "pyraft_fast.machines", "pyraft_fast._store.store"}
+    assert not unwanted & set(loaded.split())
+
+
+def test_only_clients_tools_and_optional_parts_are_imported_lazily() -> None:
+    lazy = {name_of(path) for path, node in nodes_of(PYTHON) if getattr(node, "is_lazy", False)}
+    allowed = tuple(f"{name}." for name in MAY_BE_LAZY)
+    assert {name for name in lazy if not f"{name}.".startswith(allowed)} == {""}  # `__init__`
+
+    # Cython refuses a lazy import, but mypyc runs it at once without a word.
+    compiled = (ROOT / "ext/modules.txt").read_text().split()
+    assert not {f"pyraft_fast.{name}" for name in lazy} & set(compiled)
+
+
+def test_every_lazy_import_can_be_resolved() -> None:
+    for path, node in nodes_of(PYTHON):
+        if getattr(node, "is_lazy", False) and name_of(path) != "_storage.inputs":  # optional zstd
+            module = import_module(f"pyraft_fast.{name_of(path)}".removesuffix("."))
+            for alias in node.names:
+                getattr(module, alias.asname or alias.name.partition(".")[0])
 
 
 def test_a_replica_knows_neither_its_front_nor_sockets() -> None:

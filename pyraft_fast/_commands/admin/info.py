@@ -51,6 +51,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
@@ -121,7 +122,6 @@ _RAFT_LINES: Final = {
 }
 REDIS_VERSION: Final = "7.4.0"  # clients decide by it which commands they send
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
 TTL_SAMPLES: Final = 64
 NodeInfo = Mapping[str, Any]
 Fields = Sequence[tuple[str, object]]  # the names and values of a section

@@ -10,9 +10,10 @@ clients ask, and some would keep trying a dead master forever.
 
 from typing import Any, Final
 
+from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.admin.info import DOWN_MS, NodeInfo, is_down, split_addr
+from pyraft_fast._commands.admin.info import NodeInfo, is_down, split_addr
 from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, has_sentinel_clients
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
 from pyraft_fast._store.words import Words, arity_error, integer, option

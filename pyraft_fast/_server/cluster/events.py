@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.callbacks import Callbacks
@@ -12,7 +13,6 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
 
 RECENT_MAX: Final = 50
-DOWN_MS: Final = 5000  # of silence, as in INFO
 
 
 def is_down(peer: Mapping[str, Any]) -> bool:

@@ -24,6 +24,7 @@ from pyraft_fast._server.groups.slots import NONE
 from pyraft_fast._server.groups.state import ENTRY, FIRST, FROZEN
 from pyraft_fast._server.groups.trust import ProofState
 from pyraft_fast._server.groups.views import TopologyView
+lazy from pyraft_fast._server.groups.launcher import launch
 
 __all__ = [
     "ARRIVING",
@@ -54,6 +55,4 @@ __all__ = [
 
 def launch_groups(argv: Sequence[str], args: argparse.Namespace) -> int:
     """Run a node of each group, and return the exit status. Nodes do not load the launcher."""
-    from pyraft_fast._server.groups.launcher import launch
-
     return launch(argv, args)

@@ -10,6 +10,7 @@ import os
 import socket
 from pathlib import Path
 from typing import Final
+lazy from multiprocessing import parent_process
 
 from pyraft_fast._runtime.platform import describe_process, peer_of
 
@@ -53,8 +54,6 @@ def must_start_quickly() -> bool:
 
     We know such a worker by its having been started through multiprocessing.
     """
-    from multiprocessing import parent_process  # slow to import
-
     return parent_process() is not None
 
 
@@ -72,8 +71,6 @@ def server_pid() -> int:
     """
     if _joined_pid:
         return _joined_pid
-    from multiprocessing import parent_process  # slow to import
-
     creator = parent_process()
     pid = reloader_pid() or (creator and creator.pid) or os.getpid()
 

@@ -9,19 +9,19 @@ from concurrent.futures import ThreadPoolExecutor
 from ssl import SSLError
 from typing import Any, Final, TextIO
 
-from pyraft_fast._commands.admin.info import DOWN_MS
+from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
-from pyraft_fast._server.groups.state import FIRST
-from pyraft_fast._server.groups.topology import voters_needed
-from pyraft_fast._store.agreement import LEVEL
-from pyraft_fast._store.full_checks import advice_on_faults
 from pyraft_fast._tools.console.reach import describe_reach, longest_reach
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, WrongPass, printable
+lazy from pyraft_fast._server.groups.state import FIRST
+lazy from pyraft_fast._server.groups.topology import voters_needed
+lazy from pyraft_fast._store.agreement import LEVEL
+lazy from pyraft_fast._store.full_checks import advice_on_faults
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\

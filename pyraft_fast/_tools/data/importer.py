@@ -33,6 +33,7 @@ from pyraft_fast._tools.data.rounds import Copier, RoundTotals, UncopiedKeys
 from pyraft_fast._tools.data.source import PASSWORD_VARIABLE, ImportSource, is_url, read_url
 from pyraft_fast._tools.data.target import ImportTarget
 from pyraft_fast.errors import ConfigError
+lazy from pyraft_fast._server.zookeeper.importer import copy_tree
 
 REFUSALS_SHOWN: Final = 1000
 PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took longer
@@ -88,8 +89,6 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     progress = ProgressLine(sys.stderr or out)
     with explained(), progress, Outages(args.to, options, progress.warn), target:
         if is_zookeeper:
-            from pyraft_fast._server.zookeeper.importer import copy_tree
-
             password = read_password(args.source_password_file, PASSWORD_VARIABLE)
             count = copy_tree(args.source, password, target.client(0), progress.show, progress.warn)
             progress.clear()

@@ -226,7 +226,7 @@ def test_values_are_shown_as_code() -> None:
 
 
 def test_a_missing_hypothesis_is_reported_with_the_install_command() -> None:
-    code = "import sys; sys.modules['hypothesis'] = None\nfrom pyraft_fast.testing import fuzz"
+    code = "import sys; sys.modules['hypothesis'] = None; from pyraft_fast.testing import *; fuzz()"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
     assert done.returncode == 1
     assert "ImportError: fuzz generates commands with hypothesis" in done.stderr

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.lua.engine import LuaEngine
-from tests.e2e.cluster import ROOT
+from tests.e2e.cluster import ROOT, free_port
 from tests.unit.server.fake import eventually, running
 
 SCRIPT = "EVAL \"return redis.call('set', 'order', 'paid')\" 0"
@@ -38,6 +38,14 @@ assert not used, used
 def test_built_in_commands_open_no_file_and_import_nothing() -> None:
     done = subprocess.run([sys.executable, "-c", EVERY_WRITE], cwd=ROOT, capture_output=True)
     assert done.returncode == 0, done.stderr.decode()
+
+
+def test_a_node_imports_nothing_in_an_entry_or_a_forked_child(tmp_path: Path) -> None:
+    """An import may fail on one node only, and a child may inherit a module's lock."""
+    program = Path(__file__).with_name("importing_node.py")
+    words = [sys.executable, program, f"127.0.0.1:{free_port()}", tmp_path]
+    imported = subprocess.check_output(words, text=True, timeout=120).split()
+    assert set(imported) == {"colorsys", "__hello__"}  # those of the program itself
 
 
 @pytest.mark.from_source
