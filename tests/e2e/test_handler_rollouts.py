@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 import redis
 
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from tests.e2e.cluster import PATIENT, Cluster, Node, eventually
 from tests.e2e.command_line import command
-from tests.e2e.released import PREVIOUS, released
+from tests.e2e.released import CURRENT, released
 
 pytestmark = pytest.mark.long
 
@@ -82,9 +83,9 @@ def test_both_kinds_of_advice_keep_a_handler_available(bank: Bank) -> None:
         bank.roll()
 
 
-def test_an_unchanged_handler_runs_throughout_an_upgrade_from_0_9(bank: Bank) -> None:
+def test_an_unchanged_handler_runs_throughout_an_upgrade_from_the_last_release(bank: Bank) -> None:
     for node in bank.nodes:
-        node.env = released(PREVIOUS[9])
+        node.python, node.env = released(LEVEL_MIN)
     bank.start(*PATIENT)
     first = bank.nodes[0]
     eventually(lambda: bank.deposit(first) is None)
@@ -92,12 +93,12 @@ def test_an_unchanged_handler_runs_throughout_an_upgrade_from_0_9(bank: Bank) ->
     assert bank.check(PROGRAM)[0] == 0
 
     for node in bank.nodes:
-        node.env = {}
+        node.python, node.env = CURRENT
     bank.roll()
-    for first.env in (released(PREVIOUS[9]), {}):
+    for first.python, first.env in (released(LEVEL_MIN), CURRENT):
         bank.roll(first)
     with first.client() as client:
-        eventually(lambda: client.execute_command("RAFT.UPGRADE") >= 10)
+        eventually(lambda: client.execute_command("RAFT.UPGRADE") == LEVEL)
     bank.roll(first)
     assert not any("handler 'deposit'" in node.text() for node in bank.nodes)
 

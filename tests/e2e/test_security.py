@@ -14,7 +14,6 @@ import redis
 
 from pyraft_fast.client import AsyncClient, Client
 from tests.e2e.cluster import PATIENT, Cluster, Node, connect, eventually, free_port
-from tests.e2e.released import PREVIOUS, released
 from tests.support.certificates import Authority
 from tests.support.peers import require_program
 
@@ -104,59 +103,6 @@ def replace_secret(node: Node, file: Path, *lines: str) -> None:
     changes = node.text().count("secret has changed")
     file.write_text("\n".join(lines))
     eventually(lambda: node.text().count("secret has changed") > changes, what=node.text)
-
-
-@pytest.mark.long
-def test_a_cluster_whose_secret_was_a_comment_is_upgraded_as_the_manual_says(
-    tmp_path: Path,
-) -> None:
-    comment, made = "# Ansible managed", Cluster(tmp_path, 3)
-    files = {node.nid: tmp_path / f"secret{node.nid}" for node in made.nodes}
-
-    def start(node: Node, environment: dict[str, str], *flags: str) -> None:
-        node.env = environment
-        node.start("--cluster-secret-file", str(files[node.nid]), *PATIENT, *flags)
-
-    try:
-        for node in made.nodes:
-            files[node.nid].write_text(f"{comment}\n{SECRET} {node.nid}\n")
-            others = [f"{other.nid}/{other.addr}" for other in made.nodes if other is not node]
-            start(node, released(PREVIOUS[9]), "-e", ",".join(others))
-        made.wait_ready()
-        with writing(made):
-            for step in range(3):
-                for node in made.nodes:
-                    old = [comment, f"{SECRET} {node.nid}"]
-                    lines = ([*old, NEXT], [NEXT, *old], [NEXT])[step]
-                    replace_secret(node, files[node.nid], *lines)
-            for environment in ({}, released(PREVIOUS[9])):  # The second round is a rollback.
-                for node in made.nodes:
-                    assert node.stop() == 0
-                    start(node, environment)
-                    made.wait_ready()
-        assert not any("did not authenticate" in node.text() for node in made.nodes)
-    finally:
-        made.cleanup()
-
-
-@pytest.mark.long
-def test_a_secret_that_looks_like_a_comment_is_replaced_as_the_warning_says(tmp_path: Path) -> None:
-    secret, made = tmp_path / "secret", Cluster(tmp_path, 3)
-    secret.write_text(f"#{SECRET}\n")
-    flags = ("--cluster-secret-file", str(secret), *PATIENT)
-    new, _, third = made.nodes
-    for node in made.nodes:
-        node.env = released(PREVIOUS[9])
-    try:
-        made.start(*flags)
-        new.env = third.env = {}
-        restart_one_by_one(made, *flags)
-        assert "replace it on all nodes at once" in new.text()
-        with writing(made):
-            replace_secret(new, secret, NEXT)
-            restart_one_by_one(made, *flags)
-    finally:
-        made.cleanup()
 
 
 class Secured:

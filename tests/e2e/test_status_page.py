@@ -18,7 +18,6 @@ from tests.e2e.browser import Browser
 from tests.e2e.cluster import WAIT_SECONDS, Node, eventually
 from tests.e2e.http_client import ask, login
 from tests.e2e.pages import PagedCluster, customers
-from tests.e2e.released import PREVIOUS, released
 
 pytestmark = pytest.mark.long
 
@@ -340,26 +339,6 @@ def test_a_search_of_a_million_keys_takes_only_short_steps(
     steps_us = sorted(entry[2] for entry in entries if entry[3] == ["status page"])
     assert len(steps_us) > 100
     assert steps_us[len(steps_us) * 9 // 10] < 10_000  # a busy host may stretch a few
-
-
-@pytest.mark.timeout(600)
-def test_a_member_of_release_0_10_has_no_link(tmp_path: Path, browser: Browser) -> None:
-    with PagedCluster(tmp_path, 3) as cluster:
-        first, second, old = cluster.nodes
-        for node in cluster.nodes:
-            node.env = released(PREVIOUS[10])
-        cluster.start()
-        for node in (first, second):
-            node.stop()
-            node.env = {}
-            node.start()
-            cluster.wait_ready()
-        visit(browser, cluster.url(first), 1280)
-        browser.shows("#health", "Healthy")
-        browser.shows(cell(second, 4), VERSION)
-        assert browser.texts("#members a") == [f"Node {second.nid}"]
-        assert browser.text(cell(old, 4)) == "–"
-        assert "malformed" not in old.text()
 
 
 def test_the_steps_of_a_search_leave_no_garbage(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """A node's role is that of the group whose log it holds, whatever its flags leave out."""
 
 import socket
+import sys
 
 import pytest
 import redis
@@ -8,7 +9,7 @@ import redis
 from pyraft_fast.client import Client
 from tests.e2e.cluster import LOOPBACK, Node, eventually, free_port
 from tests.e2e.groups.nodes import ask, groups, tool
-from tests.e2e.released import PREVIOUS, released
+from tests.e2e.released import released
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -157,7 +158,7 @@ def test_a_flag_that_contradicts_the_log_is_an_error(made):
 
 
 def test_a_second_set_of_machines_keeps_its_data_and_is_reported(made):
-    found(made, earlier := released(PREVIOUS[10]))
+    found(made, earlier := released(10, sys.executable).env)
     node = replace(made, env=earlier)
     eventually(lambda: ask(node, "TALLY.ADD"), ignoring=(redis.ResponseError,))
     eventually(lambda: node.text().count("the machine answers") == WAY_COUNT, what=node.text)

@@ -15,7 +15,7 @@ from pyraft_fast.machines._values.purpose import STORE
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import pack_plain, pack_words, unpack_plain, unpack_words
 from tests.e2e.cluster import ROOT
-from tests.e2e.released import PREVIOUS, released
+from tests.e2e.released import released
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.programs.scope import exactly
 from tests.unit.machines.values import generated
@@ -48,14 +48,15 @@ def test_generated_values_get_the_same_bytes_and_come_back_the_same(seeds):
 
 @pytest.mark.long
 def test_generated_rows_have_the_bytes_and_the_index_order_of_release_7(tmp_path):
-    def histories(path):
-        command = [sys.executable, "-m", generated.__name__, "400"]
+    def histories(python, path):
+        command = [python, "-m", generated.__name__, "400"]
         env = os.environ | {"PYTHONPATH": path, "PYTHONHASHSEED": "1"}
         return subprocess.check_output(command, cwd=tmp_path, env=env, text=True).splitlines()
 
-    earlier = histories(f"{released(PREVIOUS[7])['PYTHONPATH']}:{ROOT}")
+    old = released(7)
+    earlier = histories(old.python, f"{old.env['PYTHONPATH']}:{ROOT}")
     assert len(earlier) == 400
-    for ours, theirs in zip(histories(str(ROOT)), earlier, strict=True):
+    for ours, theirs in zip(histories(sys.executable, str(ROOT)), earlier, strict=True):
         assert ours == theirs
 
 
