@@ -20,14 +20,14 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final, NoReturn
 
-from pyraft_fast._commands.upgrades import is_converting
+from pyraft_fast._commands.upgrades import raise_old_level
 from pyraft_fast._ipc.spawn import interpreter
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._storage.names import NodeFile, nids, restored_nids
 from pyraft_fast._storage.snapshot import read_items, read_meta
-from pyraft_fast._store.agreement import LEVEL_MIN, MACHINES, read_agreement
+from pyraft_fast._store.agreement import MACHINES, read_agreement
 from pyraft_fast._store.codes import DATABASE
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import CommandError, ConfigError, StorageError
@@ -178,17 +178,11 @@ def machines_over(store: Store, kinds: Iterable[type[Machine]]) -> Machines:
 def _migrate(machines: Machines, store: Store) -> None:
     """Apply the log entries with which a cluster would bring the data to the newest classes."""
     versions = machines.versions
-
-    # Levels below LEVEL_MIN take no new writes, so older data must rise to it to be migrated.
-    level = max(store.level, LEVEL_MIN)
-
+    raise_old_level(store)
     for lineage in versions.in_order():
         for words in versions.local_entries(lineage):
-            # The backup may have been made while items were being converted to a new version. That
-            # conversion must finish under the rules with which it began.
-            if not is_converting(store):
-                store.agree(store.agreement._replace(level=level))
             versions.apply(None, words)  # a handler, which does not use its `node` argument
+            raise_old_level(store)  # it may have waited for this step
 
             # From position 3 on, an entry holds a step and its arguments. `filled FIELD FLAG` says
             # that the missing defaults in FIELD have been stored. FLAG is set if they may differ

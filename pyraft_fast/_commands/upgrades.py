@@ -10,9 +10,10 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.agreement import LEVEL_MIN, MACHINES
 from pyraft_fast._store.computed import Executor
 from pyraft_fast._store.kinds import Kinds
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
@@ -21,10 +22,21 @@ MIGRATE: Final = "migrate"  # begins the name of each log entry that changes the
 COMPUTED_STEP: Final = f"{MIGRATE} computed"  # one whose effect the leader's pipeline computes
 
 
-def is_converting(store: Store) -> bool:
-    """Whether the catalog has a machine whose items are being converted."""
+def has_old_conversion(store: Store) -> bool:
+    """Whether a migration that began below COMPUTED_WRITES is still converting items.
+
+    A later level would convert the remaining ones in another way, so the level must wait for it.
+    """
+    if store.level >= COMPUTED_WRITES:
+        return False
     entries = map(msgspec.json.decode, store.databases.enter(MACHINES).data.values())
     return any("converting" in entry for entry in entries)
+
+
+def raise_old_level(store: Store) -> None:
+    """Bring a tool's copy of old data to LEVEL_MIN, if a cluster could rise at this point."""
+    if store.level < LEVEL_MIN and not has_old_conversion(store):
+        store.agree(store.agreement._replace(level=LEVEL_MIN))
 
 
 class MachineOffer(NamedTuple):

@@ -11,7 +11,6 @@ COMPLETE_VALUES: Final = 4  # a machine's stored values depend on no default; `L
 GROUP_END: Final = 4  # a group can become an ordinary cluster again
 NEWER_SCRIPTS: Final = 4  # `redis.log`, `server`, lax JSON and newer options, as in Redis 7.4
 CARRIED_RULES: Final = 5  # RAFT.AS can carry the rules of a user whom only one node knows
-COMPUTED_WRITES: Final = 5  # the leader runs a machine's write; timers; dicts act like Python's
 ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap
 REPAIRS: Final = 5  # an entry declares whose data count, and suspends the command that differed
 

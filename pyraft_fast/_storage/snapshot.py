@@ -63,15 +63,10 @@ from pyraft_fast.errors import (
 )
 
 MAGIC = "pyraft-fast snapshot"
-VERSION = 1
-VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
-VERSION_LEVEL_6 = 3  # the same layout, but release 0.5 would misread the data
-VERSION_LEVEL_7 = 4  # likewise for release 0.6
-VERSION_SEEDED = 5  # includes a seed, which release 0.8 would ignore
-# From level 10 on, the version is the level. A release that opened a snapshot of a later level
-# would run new writes by its own rules, and they would give other results in a replay.
-VERSIONS_BY_LEVEL = range(10, 12)
-VERSIONS_KNOWN = (*range(VERSION, VERSION_SEEDED + 1), *VERSIONS_BY_LEVEL)
+# The version is the level, or VERSION_MIN for data from below it. A release that opened a snapshot
+# of a later level would run new writes by its own rules, and they would differ in a replay.
+VERSION_MIN = 11
+VERSIONS_KNOWN = (1, 2, 3, 4, 5, 10, 11)  # before 10, a version stood for one or two levels
 
 _SYNC_BYTES = 1 << 20
 
@@ -251,27 +246,12 @@ def _encode_meta(meta: Meta) -> bytes:
     sessions = [
         [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
     ]
-    values = meta._asdict() | {"magic": MAGIC, "version": _version_of(meta), "sessions": sessions}
-    for name in ("agreement", "level", "seed", "moment_us"):
-        if not values[name]:  # older versions lack these
-            del values[name]
+    version = max(meta.level, VERSION_MIN)
+    values = meta._asdict() | {"magic": MAGIC, "version": version, "sessions": sessions}
     try:
         return packb(values)
     except CommandError as error:
         raise SnapshotError(f"the head of the snapshot cannot be encoded: {error}") from error
-
-
-def _version_of(meta: Meta) -> int:
-    """The oldest version whose readers understand the data."""
-    if meta.level >= VERSIONS_BY_LEVEL.start:
-        return meta.level
-    if meta.seed:
-        return VERSION_SEEDED
-    if meta.level >= 7:
-        return VERSION_LEVEL_7
-    if meta.level >= 6:
-        return VERSION_LEVEL_6
-    return VERSION_AGREED if meta.agreement else VERSION
 
 
 # Reading

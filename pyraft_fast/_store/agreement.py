@@ -12,9 +12,10 @@ For example, all nodes run version 1 of `price`, and node 1 restarts with only v
 proposes to refuse `price` because of node 1. Once all nodes have version 2, it proposes that
 version. A `price` logged between the two proposals has no effect on any node.
 
-New clusters start at the highest level. An existing cluster moves up when all members know the
-level and a feature needs it, or on RAFT.UPGRADE. Until then, nodes can be downgraded. Level 1 has
-no agreement: each node runs the handlers in its own table.
+New clusters start at the highest level. A cluster below LEVEL_MIN takes no writes, and rises to it
+by itself. From there it moves up when all members know the level and a feature needs it, or on
+RAFT.UPGRADE. Until then, nodes can be downgraded. Level 1 has no agreement: each node runs the
+handlers in its own table.
 
 This module has only the agreement's types and encoding. `_server.upgrades` negotiates it.
 """
@@ -27,7 +28,7 @@ from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 11  # the highest level that this release supports
-LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
+LEVEL_MIN: Final = 11  # lower levels are replayed, but take no new writes
 
 # These are the command names of agreement entries. A release that does not know a name logs it, so
 # each is worded as advice: "no handler 'this needs a newer release: agree'".
@@ -87,7 +88,7 @@ class HandlerVersion(NamedTuple):
         return self._replace(code=full_source * FINGERPRINT_LIMIT + self.code % FINGERPRINT_LIMIT)
 
     def without_names(self) -> HandlerVersion:
-        """This version as level 9 sees it."""
+        """This version with only the fingerprints that level 9 has."""
         return self.with_full_source(0)._replace(named_source=0)
 
     def without_source(self) -> HandlerVersion:

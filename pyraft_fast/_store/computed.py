@@ -96,10 +96,11 @@ class Delegation(NamedTuple):
     payload: bytes
 
 
-def system_command(words: list[object]) -> bytes:
-    """Encode a command of the system's own for an entry's payload."""
+def system_command(*commands: list[object]) -> bytes:
+    """Encode one or more of the system's own commands as an entry's payload."""
     batch = Batch()
-    batch.add(words, SYSTEM_TARGET)
+    for words in commands:
+        batch.add(words, SYSTEM_TARGET)
     return batch.take()
 
 

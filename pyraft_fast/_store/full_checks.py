@@ -30,12 +30,10 @@ from pyraft_fast._native._keyspace import (
     storable_with_enums,
 )
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._store import rules
 from pyraft_fast._store.copies import copy_other
 from pyraft_fast._store.handler_warnings import (
     LATE_ENUM,
     SHARED_PART,
-    UPGRADE_ADVICE,
     HandlerWarnings,
 )
 from pyraft_fast._store.interfaces import Database, Key
@@ -52,17 +50,7 @@ FAULT_COST: Final = 10  # describing a fault takes this many times as long as a 
 FAULTS_MAX: Final = 10  # faults that a node remembers for its status
 OVERSIZED_MAX: Final = 10  # warnings about keys that are too large to check
 WAY_OUT: Final = "overwrite them or remove them with RAFT.REPAIR PRUNE, and then fix the handler"
-
-
-def advice_on_faults(level: int) -> str:
-    """Say what unstorable values cause at this level, and the remedy. It follows "such values"."""
-    if level >= rules.TAGGED_SCALARS:
-        return f"make snapshots and backups fail; {WAY_OUT}"
-    # Pruning at this level would also delete every value that only needs the upgrade.
-    return (
-        f"may be deleted or make snapshots fail at cluster level {level}; {UPGRADE_ADVICE}, and "
-        "overwrite those of other types"
-    )
+FAULT_ADVICE: Final = f"make snapshots and backups fail; {WAY_OUT}"  # it follows "such values"
 
 
 def name_of(store: Database, key: Key) -> str:
@@ -147,7 +135,7 @@ class FullChecks:
         if fault and len(self.faults) < FAULTS_MAX:
             self.faults[place] = fault
             if fault != known:
-                logger.error("%s. Such values %s", fault, advice_on_faults(store.level))
+                logger.error("%s. Such values %s", fault, FAULT_ADVICE)
 
     def _warn_of_size(self, name: str) -> None:
         if name not in self._oversized and len(self._oversized) < OVERSIZED_MAX:

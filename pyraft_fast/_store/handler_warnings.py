@@ -85,17 +85,6 @@ BYTES_AS_REPR: Final = (
     "passed bytes to {0!r}, which takes b'x' as those four characters. Write "
     "node.call({0!r}, ...), which sends the bytes themselves"
 )
-REPEATING_NUMBERS: Final = (
-    "draws from node.random below cluster level 9. Those numbers repeat in other clusters and "
-    "groups, so new ids can overwrite imported or restored records. Send RAFT.UPGRADE"
-)
-UPGRADE_ADVICE: Final = (
-    "send RAFT.UPGRADE, after which decimals, dates, UUIDs and long integers can be stored"
-)
-UNSTORABLE_AT_OLD_LEVEL: Final = (
-    "has used a value that cluster level {0} cannot store. This level may delete such values, so "
-    + UPGRADE_ADVICE
-)
 DECODED_VALUES: Final = (
     "fetched hashes or lists with long binary values from node.data. Those have become Python "
     "strings, which take up to four times the memory until the node restarts. Commands leave them "

@@ -144,7 +144,7 @@ class Repairs:
 
         Below `rules.RECURRING_DIFFERENCES`, any named culprit is suspended at once; the declaring
         node names none there if it has a majority. FULL_CHECK is no command, and is never
-        suspended. We note its time because older levels pause the full checks after such a repair.
+        suspended. Nothing reads the time that we note for it, but it is part of the data.
         """
         self._put(RECORD, "count", declaration.number)
         self._put(RECORD, "last", declaration.text)
@@ -172,12 +172,8 @@ class Repairs:
 
     def is_suspect(self, name: str) -> bool:
         """Whether a command has differed so recently that another difference would suspend it."""
-        return self.has_differed(name, self._databases.enter(0).now_ms - RECURS_MS)
-
-    def has_differed(self, name: str, since_ms: int) -> bool:
-        """Whether a command became a suspect after that time. It may have been suspended since."""
         at = self._get(RECORD, SUSPECT + name)
-        return at is not None and int(at) > since_ms
+        return at is not None and int(at) > self._databases.enter(0).now_ms - RECURS_MS
 
     def _suspect(self, name: str) -> None:
         """Note that a command has differed now, and drop the notes that are too old to matter."""

@@ -1,8 +1,9 @@
 """Every behaviour that differs from the release before, and the level from which it holds.
 
-Nodes of different releases apply the same log. If an upgraded node used a fix at once, its data
-would differ from the others'. So the code keeps both behaviours, and chooses by the cluster's level
-(`agreement`): `if store.level >= rules.LAST_ENTRY`.
+An entry must have the same effect in every replay, and on nodes of different releases. So the code
+keeps both behaviours, and chooses by the cluster's level (`agreement`):
+`if store.level >= rules.LAST_ENTRY`. Levels below `LEVEL_MIN` are only replayed, so they have no
+rules for what a node proposes.
 
 This file is an index. Each comment states the new behaviour; search for the name to find the code
 and the old behaviour. `Schedule`, `Queue` and `Limits` are machines in `ready`.
@@ -16,8 +17,9 @@ a handler calls" is a machine's write inside a plain handler, and every node run
 
 from typing import Final
 
-# Level 5, release 0.5. These three must stay although every cluster has them. The source of our
-# machines names them, so they are part of fingerprints that old logs hold.
+# Level 5, release 0.5
+COMPUTED_WRITES: Final = 5  # the leader runs a machine's write; timers; dicts act like Python's
+# The source of our machines names the next three, so they are part of fingerprints in old logs.
 # Schedule splits a crowded time slot into several items, so that adding a job rewrites a short
 # list.
 SPLIT_SLOTS: Final = 5
@@ -29,7 +31,6 @@ ZOOKEEPER_EXTRAS: Final = 5  # the ZooKeeper port has TTL nodes, a super user an
 # Level 6, release 0.6
 # The logged call that fires a timer names the write to run, and RAFT.TIMER HOLD can pause timers.
 NAMED_TIMERS: Final = 6
-EXTENDED_LEASES: Final = 6  # `Leases` get back the time for which a slow write held up renewals
 # A command is suspended if it makes a minority of the nodes differ twice within an hour.
 RECURRING_DIFFERENCES: Final = 6
 # A stream's consumer is created, and its time of last contact updated, even if it gets no entries.
@@ -40,11 +41,6 @@ SCRIPTED_WAITS: Final = 6  # scripts may call blocking commands, which return at
 SHORT_NUMBERS: Final = 6  # a script passes 0.1 to a command as 0.1, not as 0.10000000000000001
 METERED_COMPARISONS: Final = 6  # comparing long strings uses up a script's steps
 TRIMMED_LAG: Final = 6  # a consumer group's lag omits entries trimmed before it read them
-# A class may remove a field without a migration. The catalog remembers that its data still exist.
-REMOVED_FIELDS: Final = 6
-# The catalog has the parameters of the writes that timers may call, so that we can refuse a new
-# class that would misread the arguments of a waiting timer.
-TIMER_CALLS: Final = 6
 # A call from an older version of a machine's class is refused if its enums had other numbers, since
 # its arguments would be taken for other members.
 RENUMBERED_CALLS: Final = 6
@@ -70,22 +66,12 @@ EXACT_QUERIES: Final = 7
 # The machines in `ready` fill further fields, for windows, delays, retries and owners. A leader
 # with an older release would not keep those up to date.
 REVISED_READY_WRITES: Final = 7
-# If a read meets a record that lacks a new field with a default factory, the node has that default
-# stored through the log. It does not guess whether the factory always gives the same value.
-DEFAULTS_FOR_READS: Final = 7
-SCRIPTS_WHEN_FULL: Final = 7  # over maxmemory, a script runs until its first write needs memory
-# A leader can pass a machine's write to a node with a newer program. This depends on the highest
-# level that the nodes support, and not on the cluster's.
-NEWER_CODE_WRITES: Final = 7
-CHANGE_SETS: Final = 7  # the calls of several batches share an entry, which is applied as a whole
 # A machine stores a time with its UTC offset, and pydantic checks the constraints of its own types.
 EXACT_VALUES: Final = 7
 # A script's Lua state has only the libraries that its source names. Those that encode and decode
 # data, such as `cjson`, are written in C.
 SMALL_IMAGES: Final = 7
 LONG_SCRIPT_REPLIES: Final = 7  # a script can get a reply of more than 1,048,576 elements
-# An entry that adds defaults to a stored record carries a hash of the old record, and not a copy.
-HASHED_FILLS: Final = 7
 
 # Level 8, release 0.8
 # In a write that a handler calls, an index refuses a range's bound that it cannot use, instead of
@@ -119,16 +105,12 @@ PAGED_LONG_ELEMENTS: Final = 8
 KEY_RANGES: Final = 8
 
 # Level 9, release 0.9
-# Where names do not tell which code a handler uses, its fingerprint covers all that it might use.
-COUNTED_SOURCES: Final = 9
 # We encode a machine's records and containers ourselves, and leave only scalars such as `Path` to
 # pydantic.
 OWN_CODECS: Final = 9
 RANDOM_SEEDS: Final = 9  # random numbers depend on a seed that each leader renews
 # A list or dict that a handler has stored in two places is copied, even deep in a large container.
 SEPARATE_PARTS: Final = 9
-# A handler is suspended if full checks twice find a difference in a key that it has fetched.
-SUSPECTED_HANDLERS: Final = 9
 TYPED_RECORDS: Final = 9  # `node.call`, DUMP and RESTORE keep the types in a handler's records
 MATCHED_BYTES: Final = 9  # LREM, LINSERT and LPOS find an element that a handler stored as bytes
 REPLACED_BOOLEANS: Final = 9  # assigning True over True removes a deadline, like any assignment
@@ -159,12 +141,6 @@ DISTINCT_STREAMS: Final = 10  # no two commands get the same random numbers
 # `node.check_ttl` has found it expired.
 PYRAFT_DEADLINES: Final = 10
 DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each other's values
-# A handler's fingerprint also changes if two definitions that it uses swap their bodies.
-NAMED_SOURCES: Final = 10
-# A command that was suspended because nodes differed runs again once the nodes on one side of that
-# difference have been restarted (`repairs`).
-RESTARTS_RESUME: Final = 10
-RECORDED_KINDS: Final = 10  # the catalog marks ready-made machines and `Timers` fields
 # `Limits.give_back` and `amount` are not told the limit, so they identify a window by its end time.
 WINDOWS_BY_END: Final = 10
 # Schedule remembers a cancelled run that a worker has claimed. A new run does not get the same name
@@ -181,8 +157,6 @@ SWALLOWED_WAITS: Final = 10  # a machine's write is undone even if it catches it
 REMOVED_EXPIRIES: Final = 10  # a dict assigned to a machine's field forgets a removed key's expiry
 KEPT_UNKNOWN: Final = 10  # a machine's write keeps unknown fields even if a handler calls it
 RECORDED_DROPS: Final = 10  # the catalog says which removed fields all nodes want deleted
-RESERVED_MEMBERS: Final = 10  # the catalog has the enum members that only some nodes declare
-FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them from being renewed
 
 # Level 11, release 0.11
 MOMENTS: Final = 11  # no two handlers or scripts see the same microsecond, nor two machine writes
@@ -199,5 +173,3 @@ TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes 
 # RESTORE and FUNCTION RESTORE take a payload of any RDB version, if they know its type.
 ANY_RDB_VERSION: Final = 11
 KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"
-TEXT_PINS: Final = 11  # a Redis client's pinned call is logged as "orders.add@2/text"
-RECORDED_SECRETS: Final = 11  # the catalog says whether the recorded class stores any secret

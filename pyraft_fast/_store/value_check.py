@@ -53,7 +53,6 @@ from pyraft_fast._store.handler_warnings import (
     KEY_TYPE,
     REPLACED_LIST,
     STORED_TWICE,
-    UNSTORABLE_AT_OLD_LEVEL,
 )
 from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import ExpiringHash
@@ -192,14 +191,7 @@ class ValueChecker:
                 return text(raw(value))
             except UnicodeEncodeError:
                 pass
-        self._advise_upgrade()
         raise TypeError(fault_of(key, value, self._is_storable))
-
-    def _advise_upgrade(self) -> None:
-        """Log the remedy for a refusal at an old level, whose error texts must not change."""
-        store = self._store
-        if store.level < rules.TAGGED_SCALARS:
-            store.databases.warnings.warn(self.handler, UNSTORABLE_AT_OLD_LEVEL, store.level)
 
     def refuse(self, keys: list[Key], saved: dict[Key, Any]) -> None:
         """Undo or report the unstorable values at `keys`. `saved` has the backups by key.
@@ -210,7 +202,6 @@ class ValueChecker:
         """
         store = self._store
         if store.level < rules.KEPT_VALUES:
-            self._advise_upgrade()
             Stripper(store, self.handler, self._is_storable).mend(keys, saved)
             return
         keys = [key for key in keys if key not in store.tracker.stored.faulty]
@@ -230,7 +221,6 @@ class ValueChecker:
         """Report a container that cannot be undone. Returns the write's error, or "" for none."""
         store = self._store
         if store.level < rules.KEPT_VALUES:
-            self._advise_upgrade()
             return Stripper(store, self.handler, self._is_storable).strip(key, value)
         if key in store.tracker.stored.faulty or not (fault := snapshot_fault(value)):
             return ""

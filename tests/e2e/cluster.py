@@ -193,7 +193,6 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
         self.output = folder.with_name(folder.name + ".out")
         self.flags: list[str] = []
-        self.python = sys.executable
         self.env: dict[str, str] = {}  # extra environment variables for every start
         folder.mkdir(parents=True, exist_ok=True)
 

@@ -256,7 +256,7 @@ def test_machines_meet_old_levels_in_one_place() -> None:
     for path in (PACKAGE / "machines").rglob("*.py"):
         if any(target.startswith("_legacy") for target, _ in arrows(path)):
             legacy_users.add(name_of(path))
-        if re.search(r"\.level\b|\bLEVEL(_MIN)?\b", path.read_text()):
+        if re.search(r"\.level\b|\blevel [<>]=? |\bLEVEL(_MIN)?\b", path.read_text()):
             level_users.add(name_of(path))
     assert legacy_users == {"machines._machines"}
     assert level_users == {"machines._state.rules", "machines._state.transaction"}

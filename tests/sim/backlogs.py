@@ -1,10 +1,8 @@
 """Scripts that need more than the base of their budget, beside other scripts."""
 
-import re
 from typing import Final
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._store.rules import MOMENTS
 from pyraft_fast._store.script_limits import BASE_STEPS
 from tests.sim.kinds import Client, Kind
 
@@ -71,32 +69,30 @@ class Backlogs(Kind):
             ("note_time", self.key("handler time")),
         ]
         while await self.think(0.1):
-            level = re.search(r"raft_level:(\d+)", str(await client.ask("info", "raft")))
             sent = [await client.send(*self.random.choice(commands)) for _ in range(4)]
             answers = [await answer for answer in sent]
-            if level and int(level[1]) >= MOMENTS:
-                self.require(None not in answers, "each command has its own moment", answers)
+            self.require(None not in answers, "each command has its own moment", answers)
 
     async def _work(self) -> None:
         client = Client(self.lines)
         while await self.think(0.2):
             base = self.random.randrange(100_000, 200_000)
             is_set = await client.ask("config", "set", BASE_STEPS, base) == "OK"
-            await self._search(client, has_level_8=is_set)
+            await self._search(client)
             if not is_set:
-                continue  # for example, below level 8
+                continue
             answer = await client.ask("eval", ROTATE, 2, self.jobs, self.filled, JOBS)
             self.require("was ended" not in str(answer), "a script finishes its backlog", answer)
             await client.ask("eval", ENDLESS, 2, self.jobs, self.key("rounds"))
             await client.ask("raft.repair", "clear")  # or `status` would stay degraded
 
-    async def _search(self, client: Client, has_level_8: bool) -> None:
+    async def _search(self, client: Client) -> None:
         count = self.random.randint(4, 9)
         keys = map(self.key, ("long fields", "scored names", "search results"))
         answer = await client.ask("eval", SEARCH, 3, *keys, count, thresholds.whole_scan_chars_max)
         self.require("was ended" not in str(answer), "a search fits its budget", answer)
-        if has_level_8 and isinstance(answer, list):
-            self.require(answer == [count, count, count - 2, 1], "searches follow level 8", answer)
+        if isinstance(answer, list):
+            self.require(answer == [count, count, count - 2, 1], "searches find it all", answer)
 
     def judge(self) -> None:
         if self.filled in self.data():

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 from pyraft_fast._commands.envelope import ONCE, inner_command
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
-from pyraft_fast._legacy.rules import MACHINE_CATALOG
 from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind
@@ -23,6 +22,7 @@ from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftWork, Role
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.link.restarts import DEATHS_MAX
+from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
 from pyraft_fast._store.codes import freeze
 from pyraft_fast._store.computed import COMPUTED
 from pyraft_fast._store.watches import EXEC
@@ -378,7 +378,10 @@ class Checks:
             self.states[head.index] = state
             self.effects += [words for _, words in commands if took_effect]
             if took_effect:
-                self._note_ledger(applier._host.store.level, record, commands)
+                self._note_ledger(record, commands)
+            is_old = applier._host.store.level < LEVEL_MIN
+            writes = [words for _, words in commands if words[0] not in AGREEMENT_ENTRIES]
+            require(not (is_old and writes), "an old level takes no writes", head.index, writes)
             values = dict(state)
             for key in keys:
                 self.versions.setdefault(key, []).append((head.index, values.get(key)))
@@ -392,9 +395,9 @@ class Checks:
                 state,
             )
 
-    def _note_ledger(self, level: int, record: Any, commands: list[Any]) -> None:
+    def _note_ledger(self, record: Any, commands: list[Any]) -> None:
         """Keep what `ledgers` must know of an entry, even if no client got its answers."""
-        is_doomed = level < MACHINE_CATALOG or is_surprised(bytes(record))
+        is_doomed = is_surprised(bytes(record))
         is_doomed |= b"ledger is new, and waits" in bytes(record)
         for _, words in commands:
             if words[0] == "ledger.renew":

@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast._server.clients.program.calls import Call
-from pyraft_fast._store.rules import HASHED_REPEATS
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.watches import EXEC, WATCH
 from pyraft_fast.errors import (
@@ -64,7 +63,6 @@ class Pending:
         "client",
         "index",
         "invoked",
-        "is_hashed",
         "is_in_doubt",
         "is_ok",
         "is_over",
@@ -90,7 +88,6 @@ class Pending:
         self.level = LINEARIZABLE
         self.index = 0  # the node's applied index when the command ran
         self.once: tuple[str, ...] = ()  # the prefix of a write that is retried until answered
-        self.is_hashed = False  # every node that it was sent to adds a hash to that prefix
         self.is_in_doubt = False  # the write has been retried
 
 
@@ -190,7 +187,6 @@ class Clients:
         if rng.random() < ONCE_SHARE and now_ms:
             until_ms = now_ms + rng.randint(100, 10_000)
             pending.once = ("raft.once", client.name, str(client.written), str(until_ms))
-            pending.is_hashed = True
 
     def call(
         self, machine: Machine, client: Client | None, kind: str, key: str, argument: str | None
@@ -208,7 +204,7 @@ class Clients:
         offset, words = (words[0], words[1:]) if type(words[0]) is int else (0, words)
         if words[0] == "watch":
             self._watch(machine, list(words[1:]))
-        elif not offset or service.host.store.level > 1:
+        else:
             service.call(Call(list(words), offset, Future(words)))
         service.replica.flush_replies()
 
@@ -225,7 +221,7 @@ class Clients:
         writes = [["append", "verdicts", f"{self.watches} "], ["spop", "bag"]]
 
         def enter(*words: Any) -> None:
-            if service.front.gate.unavailable() is None and service.host.store.level > 1:
+            if service.front.gate.unavailable() is None:
                 call = Call(list(words), SYSTEM_TARGET, Future(words))
                 with fatal_errors():  # as in a connection's turn
                     service.replica.paths.proposer.write(call, list(words), SYSTEM_TARGET)
@@ -246,8 +242,6 @@ class Clients:
         words = [*pending.once, *words]
         service = pending.machine.service
         pending.may_be_doubt = True
-        if service.host.store.level < HASHED_REPEATS:
-            pending.is_hashed = False
         if is_probe:
             words[3] = "0"
         if pending.kind in LOCKING and self.random.random() < 0.5:
@@ -311,7 +305,7 @@ class Clients:
         else:
             if pending.kind == "get":
                 self.simulation.checks.read(pending, value)
-            if pending.is_hashed and self.random.random() < 0.2:
+            if pending.once and self.random.random() < 0.2:
                 pending.machine.call_soon(self._reuse_number, pending)
             self._over(pending, Outcome.OK, value)
 

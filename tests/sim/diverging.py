@@ -15,7 +15,6 @@ from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._consensus.transport import snapshots
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
-from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
 from tests.sim.clients import WATCH_SECONDS
@@ -114,7 +113,6 @@ class Diverging:
         kind = self.random.choice(sorted(DRAWS))
         is_live = len(members) > 1 and self.random.random() < 0.6
         world.run(world.now + WATCH_SECONDS)  # or the fault could strike the SPOP of a late EXEC
-        self._upgrade()
         self.victims = self.random.sample(members, size)
         if is_live:
             self.count = self.random.randint(1, ENTRIES)
@@ -140,16 +138,6 @@ class Diverging:
             self._check_end(kind, is_live, is_calm)
         elif not members[0].host.store.outcome.has_handlers:
             require(members[0].fatal, "a single node that differs stops")
-
-    def _upgrade(self) -> None:
-        def is_upgraded() -> bool:
-            return all(one.host.store.level >= LEVEL_MIN for one in self.members)
-
-        for _ in range(int(WAIT_SECONDS)):
-            self._call(self.members[0], "raft.upgrade")
-            if self.world.run(self.world.now + 1.0, is_upgraded):
-                return
-        require(False, "RAFT.UPGRADE raises the level")
 
     def _send(self, machine: Machine, *words: Any) -> Future:
         future = Future(words)

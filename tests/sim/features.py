@@ -22,8 +22,7 @@ FAULTS: Final = {
     "copied disks": 12,
     "reused address": 12,
 }
-SETTINGS: Final = ("priorities", "newest level", "one node", "low thresholds", "old counters")
-UPGRADING: Final = frozenset({"newest level", "old counters"})  # such runs begin with RAFT.UPGRADE
+SETTINGS: Final = ("priorities", "old level", "one node", "low thresholds", "old counters")
 FEATURES: Final = (*CLIENTS, *FAULTS, *SETTINGS)
 ONE_NODE_SHARE: Final = 0.1
 # Pairs that no run has.

@@ -28,7 +28,6 @@ from pyraft_fast._server.groups import agent, chunks, edits, links, mover
 from pyraft_fast._server.groups.slots import ALL
 from pyraft_fast._server.groups.state import FROZEN
 from pyraft_fast._store.agreement import MACHINES
-from pyraft_fast._store.rules import TAGGED_SCALARS
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.machines._machines import Machines
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
@@ -174,7 +173,7 @@ class GroupPair:
         self.groups = [Group(self.world, number) for number in range(2)]
         self.groups[1].wakeups = self.groups[0].wakeups
         self.is_stormy = False
-        self.has_beads = seed % 5 < 3  # they need a high level, and other runs stay at a low one
+        self.has_beads = seed % 5 < 3
         self.history, self.counts = [], Counter()
         self.spawn = self.groups[0].connections.spawn
 
@@ -276,9 +275,6 @@ class GroupPair:
                     return
 
     async def thread_beads(self):
-        for group in self.groups:
-            while not group.leader() or group.leader().host.store.level < TAGGED_SCALARS:
-                await self.send(group.leader(), ["raft.upgrade"])
         while True:
             for group in self.groups:
                 if await self.send(group.leader(), ["thread", "beads"]) == [len(BEADS)]:

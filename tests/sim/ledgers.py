@@ -16,7 +16,6 @@ from msgspec.msgpack import decode
 
 from pyraft_fast import Index, Machine, Stored, Table, read, write
 from pyraft_fast._commands.envelope import session_name, wrap_answer
-from pyraft_fast._store.rules import MOMENTS
 from pyraft_fast._store.words import raw
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
@@ -68,7 +67,7 @@ class Ledger(Machine):
             self.wrong.append(f"{name} is booked twice, or the table has another size")
         elif self.by_number.keys(limit=1, reverse=True) != newest:
             self.wrong.append(f"{name} finds an index that differs from its table")
-        if self.now == self.booked_at and self._work.store.level >= MOMENTS:
+        if self.now == self.booked_at:
             self.wrong.append(f"{name} has the moment of the previous booking")
         self.booked_at = self.now
         self.count += 1

@@ -44,7 +44,6 @@ ERRORS: Final = (
     "ERR the script was not run",
     "ERR CONFIG SET failed (possibly related to argument 'raft-script-steps')",
     "ERR ACL failure in script",
-    "ERR The user executing the script",  # the same below level 6
 )
 
 

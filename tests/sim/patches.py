@@ -35,7 +35,6 @@ from pyraft_fast._store import footprint
 from pyraft_fast.errors import ClusterDown
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, retries, seats, znodes
-from tests.sim.features import UPGRADING
 from tests.sim.loop import Process
 from tests.sim.shape import Shape
 from tests.support.thresholds import draw_thresholds
@@ -46,8 +45,6 @@ if TYPE_CHECKING:
 ACTIVE: list[Simulation] = []
 # The shape draws these itself, to suit its network and its clients.
 IN_SHAPE = ("cached_entries_max", "tail_entries", "long_queue_bytes_min")
-# These are part of what a log entry means below level 10, so only runs that upgrade lower them.
-OLD_MEANING = ("long_list_min",)
 
 
 def current() -> Process:
@@ -100,8 +97,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     if simulation.seed % 4 == 2 and shape.features:
         yield from slow_loads(0.002)
     if "low thresholds" in shape.features:
-        keep = IN_SHAPE if shape.features & UPGRADING else (*IN_SHAPE, *OLD_MEANING)
-        for name, value in draw_thresholds(simulation.seed, keep).items():
+        for name, value in draw_thresholds(simulation.seed, IN_SHAPE).items():
             yield thresholds, name, value
     if "migrations" in shape.features:
         yield from seats.small_steps()

@@ -8,12 +8,6 @@ from uuid import UUID
 from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.versions import version
-from pyraft_fast._store.rules import (
-    HELD_CONTAINERS,
-    JSON_VALUES,
-    SEPARATE_PARTS,
-    STORED_ENUMS,
-)
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
@@ -74,25 +68,22 @@ def advance(node: Any, words: Any) -> None:
         node.data["records"] = {"open": {number: ["new"] for number in range(20)}}
     record = node.data["records"]["open"][node.store.now_ms % 20]
     state = State.SENT if record[0] == State.PAID else State.PAID
-    record[0] = state if node.store.level >= STORED_ENUMS else state.value
-    if node.store.level >= SEPARATE_PARTS:
-        node.data["records"]["open"][node.random.randrange(20)] = record
-        node.call("restore", "saved", 0, node.call("dump", "records"), "replace")
-        node.data["saved"]["last"] = node.call("hget", "records", "open")[0]
-    if node.store.level >= HELD_CONTAINERS:
-        bills = node.data.setdefault("bills", [])
-        bill = {"id": UUID(int=node.random.getrandbits(128)), "sum": Decimal("0.10")}
-        node.call("lpush", "bills", bill)
-        for bill in bills:
-            bill["sum"] += Decimal("0.01")
-            node.call("ltrim", "bills", 0, 9)
-        node.set_ttl("saved", node.now())
-    if node.store.level >= JSON_VALUES:
-        node.data["records"]["text"] = f"half an emoji \ud83d at {node.now()}"
-        node.call("sadd", "numbers", node.random.randrange(5))
-        numbers = node.data.setdefault("sorted", ["0"])
-        node.call("sort", "numbers", "store", "sorted")
-        numbers.reverse()
+    record[0] = state
+    node.data["records"]["open"][node.random.randrange(20)] = record
+    node.call("restore", "saved", 0, node.call("dump", "records"), "replace")
+    node.data["saved"]["last"] = node.call("hget", "records", "open")[0]
+    bills = node.data.setdefault("bills", [])
+    bill = {"id": UUID(int=node.random.getrandbits(128)), "sum": Decimal("0.10")}
+    node.call("lpush", "bills", bill)
+    for bill in bills:
+        bill["sum"] += Decimal("0.01")
+        node.call("ltrim", "bills", 0, 9)
+    node.set_ttl("saved", node.now())
+    node.data["records"]["text"] = f"half an emoji \ud83d at {node.now()}"
+    node.call("sadd", "numbers", node.random.randrange(5))
+    numbers = node.data.setdefault("sorted", ["0"])
+    node.call("sort", "numbers", "store", "sorted")
+    numbers.reverse()
 
 
 HANDLERS = (

@@ -17,7 +17,6 @@ from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.machine_writes.driver import BATCH_SLICE_SECONDS
 from pyraft_fast._server.time_limits.leader_watch import WARY_SECONDS
 from pyraft_fast._server.time_limits.suspects import TIMER_FOR
-from pyraft_fast._store import rules
 from pyraft_fast._tools.console import status
 from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
@@ -205,8 +204,7 @@ class Progress:
             return
         ways = ["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]
         first = self.choice(ways)
-        is_named = leader.host.store.level >= rules.NAMED_TIMERS  # else a timer counts apart
-        other = ways[1 - ways.index(first)] if is_named else first
+        other = ways[1 - ways.index(first)]
         for seconds, words in (0, first), (1.5, first), (3, first), (3.5, other):
             self.world.harness.after(seconds, self.send, follower, f"office.{words[0]}", *words[1:])
 

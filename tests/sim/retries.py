@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from pyraft_fast._calling import operation, sessions
 from pyraft_fast._calling.program import ProgramSender
-from pyraft_fast._store.rules import TYPED_REPEATS
 from pyraft_fast.errors import SURELY_NOT, TooLate
 from pyraft_fast.raft import Key, write_handler
 from tests.sim.kinds import Kind
@@ -52,14 +51,13 @@ class Retriers(Kind):
 
     async def _call(self, machine: Any, mark: str) -> None:
         service = machine.service
-        keeps_types = machine.host.store.level >= TYPED_REPEATS
         self.outcomes[mark] = None
         machine.call_soon(self._send, machine, mark)
         while self.outcomes[mark] is None and machine.is_up and machine.service is service:
             await asyncio.sleep(POLL_SECONDS)
 
         outcome = self.outcomes[mark]
-        if keeps_types and isinstance(outcome, list | tuple):
+        if isinstance(outcome, list | tuple):
             self.require(outcome == (mark, Decimal(1)), "a repeat gets the same answer", outcome)
 
     def _send(self, machine: Any, mark: str) -> None:

@@ -19,6 +19,7 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
 from pyraft_fast._storage import snapshot
+from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._store.codes import freeze
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
@@ -191,7 +192,7 @@ class Simulation:
         rng = self.world.random
         for _ in range(self.shape.nodes):
             self.new_machine()
-        is_old = "old counters" in self.shape.features
+        is_old = not self.shape.features.isdisjoint({"old counters", "old level"})
         if self.shape.founding == "join" and not is_old:
             listing = [(machine.nid, machine.addr) for machine in self.machines.values()]
             for machine in self.machines.values():
@@ -205,9 +206,16 @@ class Simulation:
         membership = Membership(CLUSTER, tuple(members)).encode()
 
         # An old cluster begins behind an empty snapshot, as a restored one does.
-        index, term = (draw_counter(rng), draw_counter(rng)) if is_old else (0, 0)
+        index = term = int(is_old)
+        if "old counters" in self.shape.features:
+            index, term = draw_counter(rng), draw_counter(rng)
         if is_old:
             self.first_snapshot = snapshot.Meta(CLUSTER, index, term, EPOCH_MS, membership, {}, 0)
+            if "old level" in self.shape.features:
+                level = rng.randrange(2, LEVEL_MIN)
+                self.first_snapshot = self.first_snapshot._replace(
+                    agreement=Agreement(level).encode(), level=level
+                )
             self.checks.rules.begin_after(index)
         entry = Entry.make(KIND_CONFIG, index + 1, term + 1, EPOCH_MS, membership)
         state = HardState(term + 1, "", index)
@@ -257,8 +265,6 @@ class Simulation:
                 self.progress.begin()
             if shape.kinds:
                 self._leave_behind()
-            if shape.features & features.UPGRADING:  # only a new cluster asks itself
-                self.progress.send(self.leader() or self.machines["1"], "raft.upgrade")
             self.nemesis.begin()
             self.histories.begin()
             begin = world.now if shape.features else 0.0

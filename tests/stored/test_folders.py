@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from tests import ROOT
 from tests.e2e.cluster import Node
 from tests.e2e.groups.nodes import free_ports
@@ -66,6 +66,7 @@ class Opened:
         for node in self.nodes:
             assert not differences(node, self.expected.reads)
         assert not differences(self.nodes[0], self.expected.writes)
+        assert int(self.nodes[0].info()["raft_level"]) >= LEVEL_MIN
         if IS_LONG or self.name in QUICK_RESTARTS:
             for node in self.nodes:
                 kill(node)

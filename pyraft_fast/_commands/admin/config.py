@@ -21,7 +21,6 @@ from pyraft_fast._commands.admin.shared_settings import (
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._security.files import check_change
-from pyraft_fast._store.rules import SCRIPT_BUDGETS
 from pyraft_fast._store.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._store.words import (
     Reply,
@@ -108,7 +107,7 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
         wanted[str(name).lower()] = str(text)
     shared = {OWN[name]: text for name, text in wanted.items() if OWN.get(name) in SHARED}
     if BASE_STEPS in wanted:
-        shared[BASE_STEPS] = _read_base_steps(node, wanted.pop(BASE_STEPS))
+        shared[BASE_STEPS] = _read_base_steps(wanted.pop(BASE_STEPS))
     if SENTINEL_CLIENTS in wanted:
         shared[SENTINEL_CLIENTS] = wanted.pop(SENTINEL_CLIENTS).lower()
         if shared[SENTINEL_CLIENTS] not in ("yes", "no"):
@@ -135,10 +134,8 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
     return answer
 
 
-def _read_base_steps(node: AdminHost, text: str) -> str:
+def _read_base_steps(text: str) -> str:
     """It has no flag and no value of one node, since all must stop a script at the same point."""
-    if node.store.level < SCRIPT_BUDGETS:
-        raise _refusal(BASE_STEPS, f"it needs level {SCRIPT_BUDGETS}; finish the upgrade first")
     try:
         return read_script_steps(text)
     except ConfigError as error:

@@ -150,17 +150,12 @@ def do_upgrade(node: AdminHost, words: Words) -> int:
     return int(node.store.level)
 
 
-def _repair_level(words: Words) -> int:
-    return rules.FULL_CHECKS if option(words[1]) == "PRUNE" else 0
-
-
 @COMMANDS.write(
     "RAFT.REPAIR <CLEAR|RESUME|PRUNE>",
     "0.5.0",
     "Clears warnings, ends suspensions or removes unstorable values.",
     group="cluster",
     level=5,
-    level_for=_repair_level,
     most=1,
     grows=False,
     acl=ADMIN,
@@ -169,7 +164,8 @@ def do_repair(node: AdminHost, words: Words) -> Status:
     repairs = node.store.databases.repairs
     actions = {"CLEAR": repairs.clear, "RESUME": repairs.resume, "PRUNE": repairs.prune}
     action = actions.get(option(words[1]))
-    if action is None or node.store.level < _repair_level(words):
+    is_early = action == repairs.prune and node.store.level < rules.FULL_CHECKS
+    if action is None or is_early:
         raise syntax_error()
     action()
     return Status("OK")

@@ -27,7 +27,7 @@ from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
-from pyraft_fast._rdb.payload import dump_value, refuse_unlisted, seal, sealed_pieces, split_typed
+from pyraft_fast._rdb.payload import dump_value, refuse_unlisted, seal, sealed_pieces
 from pyraft_fast._rdb.values import (
     HASH,
     LIST,
@@ -232,13 +232,6 @@ def _dump_in_steps(store: Store, stream: Stream) -> Future:
     return answer
 
 
-def _level_for(words: Words) -> int:
-    with suppress(CommandError):  # the command will report it
-        if len(words) > 3 and split_typed(raw(str(words[3]))) is not None:
-            return rules.TYPED_RECORDS
-    return 0
-
-
 RESTORE_WORDS: Final = (
     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
 )
@@ -249,7 +242,6 @@ RESTORE_WORDS: Final = (
     "3.0.0",
     "As RESTORE; nodes of a cluster send it.",
     level=2,
-    level_for=_level_for,
     acl="keyspace write dangerous",
     key_flags="OW update",
     complexity=LINEAR,
@@ -261,7 +253,6 @@ RESTORE_WORDS: Final = (
     "2.6.0",
     "Sets a key from a payload of DUMP.",
     level=2,
-    level_for=_level_for,
     acl="keyspace write dangerous",
     key_flags="OW update",
     complexity=LINEAR,

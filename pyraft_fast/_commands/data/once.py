@@ -51,9 +51,9 @@ from pyraft_fast._commands.envelope import (
 )
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._native._resp import encode
-from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, unpinned
+from pyraft_fast._store.agreement import Agreement, unpinned
 from pyraft_fast._store.copies import handed_out
-from pyraft_fast._store.rules import HASHED_REPEATS, PACKED_REPEATS, TYPED_REPEATS
+from pyraft_fast._store.rules import COMPUTED_WRITES, HASHED_REPEATS, PACKED_REPEATS, TYPED_REPEATS
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Words, arity_error, integer
 from pyraft_fast.errors import (
@@ -340,7 +340,7 @@ def is_programs(agreement: Agreement, name: str) -> bool:
     """Whether a name in the log may be one of the program's writes, whatever this node runs."""
     if name in agreement.commands:
         return True
-    return agreement.level >= LEVEL_MIN and "." in name and name not in SPECS
+    return agreement.level >= COMPUTED_WRITES and "." in name and name not in SPECS
 
 
 def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:

@@ -257,7 +257,7 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
     "7.0.0",
     "Runs a function.",
     level=2,
-    grows=growth.of_function,
+    grows=False,  # its first write that grows is refused
     access="RW",
     runs_script=True,
     values=arguments_of,

@@ -10,7 +10,6 @@ from functools import lru_cache
 from typing import Final
 
 from pyraft_fast._base.limits import MIB, SCRIPTS_BYTES_MAX
-from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.gate import out_of_memory
 from pyraft_fast._commands.lua.budgeted_run import BudgetedRun
@@ -240,7 +239,7 @@ def _load(store: Store, sha: str, script: str) -> None:
     "2.6.0",
     "Runs a script.",
     level=2,
-    grows=growth.of_script,
+    grows=False,  # its first write that grows is refused
     access="RW",
     runs_script=True,
     values=arguments_of,
@@ -282,7 +281,7 @@ def _found(store: Store, words: Words) -> tuple[str, str]:
     "2.6.0",
     "Runs a loaded script.",
     level=2,
-    grows=growth.of_loaded,
+    grows=False,  # its first write that grows is refused
     access="RW",
     runs_script=True,
     values=arguments_of,

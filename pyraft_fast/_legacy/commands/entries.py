@@ -13,9 +13,9 @@ from pyraft_fast._commands.envelope import inner_name
 from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy import rules
-from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, HandlerVersion, unpinned
+from pyraft_fast._store.agreement import Agreement, HandlerVersion, unpinned
 from pyraft_fast._store.entries import do_repair
-from pyraft_fast._store.rules import CHECKED_WRAPPERS
+from pyraft_fast._store.rules import CHECKED_WRAPPERS, COMPUTED_WRITES
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._store.words import Handler, Words
@@ -44,7 +44,7 @@ def as_replayed(spec: CommandSpec, level: int, target: int, name: str) -> Comman
         spec = replace(spec, name=name.lower())
     if database_of(target) and level < rules.AGREEMENTS:
         return replace(spec, function=_refuse, applied=None)
-    if target == SYSTEM_TARGET and name.startswith(MIGRATE) and level < LEVEL_MIN:
+    if target == SYSTEM_TARGET and name.startswith(MIGRATE) and level < COMPUTED_WRITES:
         return replace(spec, source=Source.MACHINE)  # every node runs the program's code
     if any(function is handler and level < first for handler, first in FIRST_LEVELS):
         return replace(spec, function=_refuse)

@@ -19,7 +19,7 @@ from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
-from pyraft_fast._store.rules import EXACT_CLASSES, OWN_CODECS
+from pyraft_fast._store.rules import COMPUTED_WRITES, EXACT_CLASSES, OWN_CODECS
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter
@@ -49,7 +49,7 @@ class CatchableNothingYet(NothingYet, Exception):
 def level_of(shape: Shape) -> int:
     """The level that the features of a class need."""
     if shape.timers:
-        return rules.COMPUTED_WRITES
+        return COMPUTED_WRITES
     given = [
         parameter.form
         for method in shape.methods.values()
@@ -103,13 +103,13 @@ class EarlierLevels:
         lineages = [*self._lineages.values()]
         if rules.AGREEMENTS <= level < EXACT_CLASSES:
             self._use_codecs(lineages, former_type if level < OWN_CODECS else level9_type)
-        if level == rules.COMPUTED_WRITES:
+        if level == COMPUTED_WRITES:
             for lineage, _, method, run in self._commands:
                 traits = method.answer.traits
                 if traits.may_show_bools and not traits.is_unknown_to_msgspec:
                     old = cache(partial(Level2ValueType, method.answer))
                     self._replace(run, answer=partial(_kept_answer, lineage, run, old, run.answer))
-        if level >= rules.COMPUTED_WRITES or not lineages:
+        if level >= COMPUTED_WRITES or not lineages:
             return
         for lineage in lineages:
             self._replace(lineage, __class__=EarlierLineage)

@@ -5,8 +5,7 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any, Final
 
-from pyraft_fast._legacy import rules
-from pyraft_fast._store.rules import REVISED_READY_WRITES
+from pyraft_fast._store.rules import COMPUTED_WRITES, REVISED_READY_WRITES
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.shape import Shape
@@ -37,7 +36,7 @@ def _choosing(write: Write, old_write: Write) -> Write:
         store = machine._work.store
         if store.level < REVISED_READY_WRITES:
             is_in_plain_handler = store.tracker.handler is not None
-            if store.level < rules.COMPUTED_WRITES or is_in_plain_handler:
+            if store.level < COMPUTED_WRITES or is_in_plain_handler:
                 return old_write(machine, *args, **kwargs)
         return write(machine, *args, **kwargs)
 

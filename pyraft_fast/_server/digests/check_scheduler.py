@@ -20,7 +20,6 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._store import rules
 from pyraft_fast._store.full_checks import FULL_CHECK
 from pyraft_fast._store.store import Store
 
@@ -29,7 +28,6 @@ KEYS_MAX: Final = 1000  # in one entry
 KEYS_LENGTH_MAX: Final = 64 * KIB  # their total length, unless there is only one
 OVERDUE_SECONDS: Final = 15  # before a follower proposes
 RECHECK_SECONDS: Final = 10  # between checks of a key whose value cannot be stored
-AFTER_REPAIR_MS: Final = 60_000  # the length of the pause in `_is_paused`
 
 
 class CheckScheduler:
@@ -46,10 +44,10 @@ class CheckScheduler:
         self._awaited: object = None
         self._awaited_since = 0  # in `_seconds`: when the rate limit lets the leader check that key
 
-    def second_passed(self, is_serving: bool, is_leader: bool, now_ms: int) -> None:
-        """Propose a check if one is due. `now_ms` is the log's clock."""
+    def second_passed(self, is_serving: bool, is_leader: bool) -> None:
+        """Propose a check if one is due."""
         databases = self._store.databases
-        if not is_serving or self._store.level < rules.FULL_CHECKS:
+        if not is_serving:
             self._checks.forget_cost()  # checks that are only replayed must not delay new ones
             return
 
@@ -62,23 +60,13 @@ class CheckScheduler:
                 databases.enter(number).tracker.stored.unchecked.setdefault(key, set())
 
         store = self._next_database()
-        if store is None or self._is_paused(now_ms):
+        if store is None:
             return
         is_due = self._checks.cost == 0 if is_leader else self._is_overdue(store)
         if is_due:
             self._awaited = None
             self._last_database = int(store.number)
             self._propose([FULL_CHECK, store.number, _oldest_keys(store)])
-
-    def _is_paused(self, now_ms: int) -> bool:
-        """Whether checks must wait because one has led to a repair in the last minute.
-
-        Below the level SUSPECTED_HANDLERS, such a repair does not suspend (disable) the handler
-        that is to blame. Without a pause, one repair would follow the other.
-        """
-        if self._store.level >= rules.SUSPECTED_HANDLERS:
-            return False
-        return self._store.databases.repairs.has_differed(FULL_CHECK, now_ms - AFTER_REPAIR_MS)
 
     def _next_database(self) -> Store | None:
         """Return the next database that has unchecked keys, going round by number."""

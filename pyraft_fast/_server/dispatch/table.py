@@ -26,7 +26,6 @@ from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
-from pyraft_fast._commands.pins import TEXT
 from pyraft_fast._commands.spec import (
     LOCAL,
     SPECS,
@@ -60,7 +59,7 @@ from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.copies import copy_small
 from pyraft_fast._store.databases import name_in
 from pyraft_fast._store.handler_warnings import OTHER_DATABASE
-from pyraft_fast._store.rules import GROUPED_HANDLERS, TEXT_PINS
+from pyraft_fast._store.rules import GROUPED_HANDLERS
 from pyraft_fast._store.selection import within
 from pyraft_fast._store.targets import (
     NOWHERE,
@@ -212,8 +211,6 @@ class DispatchTable:
 
         # All nodes must be able to run a write, so the cluster may still use an earlier version.
         if spec.logged:
-            if name.lower().endswith(TEXT) and spec.source is Source.MACHINE and level < TEXT_PINS:
-                return None
             chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
                 return self._refusing(spec.name, chosen)
@@ -223,8 +220,10 @@ class DispatchTable:
         spec = as_bound_at(spec, level)
         spec = confined_for_calls(self.router, spec, worker)
 
-        if (refusal := self._group_refusal(spec)) is not None:
-            return self._refusing(spec.name, refusal)
+        # In a sharded cluster, a program's write must declare its keys, which choose its group.
+        is_grouped = self.router.state is not None and spec.logged and is_data_handler(spec)
+        if is_grouped and spec.keys == NO_KEYS:
+            return self._refusing(spec.name, no_keys(spec.name))
         # NOWHERE is a client's target after a refused SELECT. Commands that use data must fail
         # then, or they would run in a database that the client did not mean.
         if target == NOWHERE and (spec.follows_select or not spec.local):
@@ -239,18 +238,6 @@ class DispatchTable:
         command = self._for_calls(spec, target if spec.follows_select else worker)
         self._cache(self._calls_by_target.setdefault(target, {}), name, command, version)
         return command
-
-    def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
-        """The error for a program's write that a sharded cluster cannot run, or None if it can.
-
-        The write must declare its keys, which choose its group. And the level must be high enough
-        for the agreement to record where those keys are.
-        """
-        if self.router.state is None or not (spec.logged and is_data_handler(spec)):
-            return None
-        if spec.keys == NO_KEYS:
-            return no_keys(spec.name)
-        return self._versions.negotiator.need(GROUPED_HANDLERS, spec.name)
 
     def _for_calls(self, spec: CommandSpec, target: int) -> BoundCommand:
         """Build the command for new calls.

@@ -15,7 +15,6 @@ from pyraft_fast._server.groups.forwarder import Forwarder
 from pyraft_fast._server.groups.gossip import Gossip, listing_of, member_id
 from pyraft_fast._server.groups.handler_checks import (
     check_target,
-    needs_newer_level,
     own_handlers,
 )
 from pyraft_fast._server.groups.keys import no_keys
@@ -25,7 +24,7 @@ from pyraft_fast._server.groups.siblings import Siblings, is_launched
 from pyraft_fast._server.groups.state import FIRST, State
 from pyraft_fast._server.groups.topology import ListingUpdate, voters_needed
 from pyraft_fast._server.groups.trust import ADVICE, Trust
-from pyraft_fast._store.rules import GROUPED_HANDLERS, SCRIPT_BUDGETS
+from pyraft_fast._store.rules import SCRIPT_BUDGETS
 from pyraft_fast._store.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import (
@@ -122,8 +121,6 @@ class Agent:
                 self._start("close", partial(self.links.call, FIRST, "close"))
 
             if local_node.is_leading:
-                if needs_newer_level(local_node):
-                    local_node.want_level(GROUPED_HANDLERS)
                 self._keep_directory(state)
                 self._move_slots(state)
 
@@ -197,8 +194,7 @@ class Agent:
                 self._start(f"deal {group}", partial(self._deal, group))
 
     def _lacks_steps(self, steps: int) -> bool:
-        store = self._router.store
-        return store.level >= SCRIPT_BUDGETS and steps not in (0, base_steps(store.databases))
+        return steps not in (0, base_steps(self._router.store.databases))
 
     async def _deal(self, group: int) -> None:
         """A share is dealt only once, so it waits until its move is safe and can succeed."""

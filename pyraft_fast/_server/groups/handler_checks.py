@@ -5,7 +5,6 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._server.groups.links import Links
 from pyraft_fast._server.groups.local_node import LocalNode
 from pyraft_fast._store.agreement import HandlerVersion, key_of
-from pyraft_fast._store.rules import CHECKED_WRAPPERS, GROUPED_HANDLERS
 from pyraft_fast.errors import TryAgain
 
 # Each write has its version in force. Nodes do not agree on reads, which have None.
@@ -22,13 +21,6 @@ def own_handlers(local_node: LocalNode) -> dict[str, CommandSpec]:
     }
 
 
-def needs_newer_level(local_node: LocalNode) -> bool:
-    """Whether a handler cannot run at the group's level. Wrappers run at any level."""
-    if local_node.router.store.level >= GROUPED_HANDLERS:
-        return False
-    return any(not spec.is_wrapper for spec in own_handlers(local_node).values())
-
-
 def usable_handlers(local_node: LocalNode) -> UsableHandlers:
     """The handlers that this node's group can run now."""
     usable: UsableHandlers = {}
@@ -43,18 +35,12 @@ def usable_handlers(local_node: LocalNode) -> UsableHandlers:
 
 async def check_target(local_node: LocalNode, links: Links, target: int) -> None:
     """Raise RaftException unless another group has all our handlers. It may be starting."""
-    await _check_wrappers(local_node, links, target)
     ours = usable_handlers(local_node)
     names = {
         name for name, spec in own_handlers(local_node).items() if layout_of(spec)
     } | ours.keys()
     if not names:
         return
-    if await links.call(target, "level", kind=int) < GROUPED_HANDLERS:
-        raise TryAgain(
-            f"handlers need level {GROUPED_HANDLERS} in group {target}: start all its nodes with "
-            "this release and the same program"
-        )
     theirs = await links.call(target, "handlers", kind=UsableHandlers)
     for name in sorted(names):
         if name not in theirs or not _fits(ours.get(name), theirs[name]):
@@ -62,19 +48,6 @@ async def check_target(local_node: LocalNode, links: Links, target: int) -> None
                 f"group {target} lacks handler {name!r}, or has another version of it: run the "
                 "same program on all nodes"
             )
-
-
-async def _check_wrappers(local_node: LocalNode, links: Links, target: int) -> None:
-    """Below their level, a move would miss the further keys that wrappers write."""
-    wrappers = [name for name, spec in own_handlers(local_node).items() if spec.is_wrapper]
-    if not wrappers:
-        return
-    target_level = await links.call(target, "level", kind=int)
-    if min(local_node.router.store.level, target_level) < CHECKED_WRAPPERS:
-        raise TryAgain(
-            f"handler {wrappers[0]!r} needs level {CHECKED_WRAPPERS} before slots can move: finish "
-            "the upgrade of both groups with RAFT.UPGRADE"
-        )
 
 
 def _fits(ours: HandlerVersion | None, theirs: HandlerVersion | None) -> bool:

@@ -119,10 +119,6 @@ class LocalNode(ABC):
         """Hand the leadership to another member."""
 
     @abstractmethod
-    def want_level(self, level: int) -> None:
-        """Raise the group's level as soon as all its members have it."""
-
-    @abstractmethod
     def resume_clients(self) -> None:
         """Take the commands that wait to the gate again."""
 

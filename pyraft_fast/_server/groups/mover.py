@@ -22,9 +22,8 @@ from pyraft_fast._server.groups.router import DirtyKeys
 from pyraft_fast._server.groups.slots import ALL, Slots
 from pyraft_fast._server.groups.state import FROZEN, Attempt, Claim
 from pyraft_fast._store.agreement import LEVEL_MIN
-from pyraft_fast._store.rules import JSON_VALUES, TAGGED_SCALARS
 from pyraft_fast._store.store import Store
-from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException, TryAgain, Uncertain
+from pyraft_fast.errors import SURELY_NOT, RaftException, TryAgain, Uncertain
 
 PAGE_KEYS = 2000  # listed per step
 ROUNDS_MAX: Final = 30  # of copying changes, before the slots freeze regardless
@@ -129,14 +128,11 @@ class Transfer:
         """Move the slots. Raises RaftException, and then the attempt has yet to be ended."""
         local_node, attempt, move = self._local_node, self._attempt, self._attempt.move
         level = await self._links.call(move.target, "level", kind=int)
-        # An older group cannot read a stored Decimal, or deletes it when a handler next meets it.
-        own_level = self._router.store.level
-        lacks_types = any(level < since <= own_level for since in (TAGGED_SCALARS, JSON_VALUES))
-        if level < LEVEL_MIN or lacks_types:
-            raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
+        if level < LEVEL_MIN:
+            raise TryAgain(f"group {move.target} has yet to rise to level {LEVEL_MIN}")
         await check_target(local_node, self._links, move.target)
 
-        if level == own_level:  # or else an edit might mean something else there
+        if level == self._router.store.level:  # or else an edit might mean something else there
             self._touched = self._editor
         # Recording starts before the keys are listed, so no write can fall between the two.
         self._router.begin_move(self._touched)

@@ -77,13 +77,13 @@ class Link:
         """Ask for `nid` to lead, or with "" for whichever other node is most up to date."""
         self.ask(Future(("transfer",)), ConsensusRequest("transfer", [nid]))
 
-    def propose_control(self, words: list[object]) -> None:
-        """Propose a system command outside of any session, so that no client's write holds it up.
+    def propose_control(self, *commands: list[object]) -> None:
+        """Propose system commands outside of any session, so that no client's write holds them up.
 
-        It may be lost or repeated. The caller must check for its effect.
+        They share one entry, which may be lost or repeated. The caller must check for its effect.
         """
         if (process := self._state.consensus) is not None:
-            process.pass_on(ExecutedBatch(0, 0, 0, 1, 0, system_command(words)))
+            process.pass_on(ExecutedBatch(0, 0, 0, len(commands), 0, system_command(*commands)))
 
     def choose_leader(self, future: Future, nid: str) -> None:
         """Make a transfer for an operator, and tell the new leader to stay despite priorities."""

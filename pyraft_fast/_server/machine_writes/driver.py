@@ -42,7 +42,6 @@ from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._store import ttl_pause
 from pyraft_fast._store.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._store.computed import MakeFailure, ResultHeader, count_parts
-from pyraft_fast._store.rules import CHANGE_SETS
 from pyraft_fast.errors import RaftException
 
 logger = get_logger(__name__)
@@ -254,7 +253,7 @@ class MachineWriteDriver:
 
     def _has_only_calls(self, commands: list[Any], calls: Calls) -> bool:
         """Whether every node could apply a batch from its results alone, as a change set."""
-        if self._store.level < CHANGE_SETS or not calls or len(calls) != len(commands):
+        if not calls or len(calls) != len(commands):
             return False
 
         names = set()

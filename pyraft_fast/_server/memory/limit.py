@@ -21,7 +21,6 @@ from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.announcer import Announcer
 from pyraft_fast._server.writes.propose import Proposer
-from pyraft_fast._store import rules
 from pyraft_fast._store.footprint import Footprint
 
 POLL_SECONDS: Final = 0.1
@@ -164,11 +163,11 @@ class Memory:
             self._announcer.announce()
             self._owner.full_changed()
         leader = self._leaders_fill()
-        gate, level = self._host.command_gate, self._host.store.level
+        gate = self._host.command_gate
         has_candidates = leader.permille > 0
         was_late = gate.is_eviction_late
         gate.set_memory(is_full or leader.is_full, has_candidates if leader.is_full else is_burst)
-        self._proposer.set_out_of_memory(gate.is_full and level >= rules.SCRIPTS_WHEN_FULL)
+        self._proposer.set_out_of_memory(gate.is_full)
         if is_full and not gate.is_making_room:
             self._warn(share, FULL_LEADER if self._leads else FULL_FOLLOWER)
         elif was_late:

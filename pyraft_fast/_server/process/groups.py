@@ -283,8 +283,5 @@ class GroupNode(LocalNode):
         self._link.ask(done, ConsensusRequest("transfer", [nid]))
         return done
 
-    def want_level(self, level: int) -> None:
-        self._agreement.versions.negotiator.want(level)
-
     def resume_clients(self) -> None:
         self._front.resume()

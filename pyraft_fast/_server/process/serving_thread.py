@@ -15,9 +15,6 @@ from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.serving_loop import ServingLoop
-from pyraft_fast._store.handler_warnings import (
-    REPEATING_NUMBERS,
-)
 from pyraft_fast._store.rng import SeededRandom, independent_random
 
 logger = get_logger(__name__)
@@ -66,11 +63,6 @@ class ServingThread:
         service = self.service
         if service is None or not self.in_loop():
             return independent_random(OS.new_seed())
-        store = self._host.store
-        # At old agreement levels the cluster has no seed, so warn the running handler that its
-        # numbers may repeat. Do not warn during a replay, since the level may have risen later.
-        if not store.databases.seed and store.tracker.handler and service.availability.is_current:
-            store.databases.warnings.warn(store.tracker.handler, REPEATING_NUMBERS)
         return service.replica.log.applier.rng
 
     def open_loop(self) -> Any:

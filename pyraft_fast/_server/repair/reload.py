@@ -33,7 +33,6 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.upgrades.apply_stall import dev_advice
 from pyraft_fast._server.upgrades.programs import CannotApply
-from pyraft_fast._store import rules
 from pyraft_fast._store.repairs import nothing_to_accept
 from pyraft_fast.errors import CommandError
 
@@ -205,14 +204,11 @@ class Reload:
         """Change the values that no snapshot can hold, because a repair needs one from this node.
 
         A handler may have left an object that we cannot encode inside a large container. Such
-        objects are replaced with their text or, at older agreement levels, removed.
+        objects are replaced with their text.
         """
         databases = self._host.store.databases
         for store in databases.selectable():
-            if self._host.store.level >= rules.KEPT_VALUES:
-                databases.full_checks.replace_with_texts(store)
-            else:
-                databases.full_checks.prune(store)
+            databases.full_checks.replace_with_texts(store)
 
     def _log_once(self, log: Callable[[str], None], text: str) -> None:
         if text != self._last_logged:

@@ -29,7 +29,6 @@ from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Rel
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.programs import has_command
 from pyraft_fast._storage.names import NodeFile
-from pyraft_fast._store import rules
 from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.full_checks import FULL_CHECK, handlers_in
 from pyraft_fast._store.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
@@ -213,11 +212,7 @@ class Repair:
         # The proposal may be lost. A time in the future makes `_check` repeat it that much later.
         self._due_at = self._loop.time() + AGAIN_SECONDS
 
-        # If a majority agrees, the culprit gets a second chance. Older agreement levels would
-        # suspend it at once, so there we name none.
         culprit = self._culprit()
-        if is_majority and self._host.store.level < rules.RECURRING_DIFFERENCES:
-            culprit = ""
         suspects = self._suspects() if culprit == FULL_CHECK else []
 
         declaration = Declaration(
@@ -262,7 +257,7 @@ class Repair:
         wait forever for another restart.
         """
         differing = self._comparer.differing()
-        if self._host.store.level < rules.RESTARTS_RESUME or not differing:
+        if not differing:
             return []
         agreeing = self._comparer.agreeing(max(peer.differs for peer in differing.values()))
         start_times = self._versions.announcer.start_times()
@@ -270,8 +265,6 @@ class Repair:
 
     def _suspects(self) -> list[str]:
         """The write handlers that had read, and so may have changed, the containers that differ."""
-        if self._host.store.level < rules.SUSPECTED_HANDLERS:
-            return []
         # A check's name lists them, as in "full check of key 'a' after pay, refund".
         checks = [name for name in self._monitor.search.names if name.startswith(FULL_CHECK)]
         names = {name for check in checks for name in handlers_in(check)}
@@ -318,10 +311,6 @@ class Repair:
         self._undecided_at = self._due_at = None
         self._warn_of_repair(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
-        if declaration.is_majority and self._versions.announcer.is_current:
-            # Ask for the agreement level at which a culprit that differs again is suspended. Every
-            # node asks, because the declaring one may die first.
-            self._versions.negotiator.want(rules.RECURRING_DIFFERENCES)
 
         if (
             is_wrong and not self._versions.announcer.has_others

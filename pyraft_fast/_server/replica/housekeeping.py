@@ -56,7 +56,7 @@ class Housekeeping:
         is_current = self._state.is_whole() and cluster.availability.is_current
         is_serving = is_current and self._paths.proposer.serving and not self._monitor.is_undecided
         is_leader = cluster.roles.current.role == "leader"
-        self._checks.second_passed(is_serving, is_leader, cluster.clocks.now_ms())
+        self._checks.second_passed(is_serving, is_leader)
 
     def _run_jobs(self) -> None:
         """Do one step of the background jobs, such as building an index, and plan the next."""

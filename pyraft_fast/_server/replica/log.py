@@ -19,6 +19,7 @@ from pyraft_fast._server.replica.subsystem import Context, Subsystem
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.computed import ResultHeader
 
 
@@ -60,6 +61,8 @@ class LogSubsystem(Subsystem):
         self._state = state
         self._checks = checks
         self._stall = agreement.stall
+        self._level = host.store.level
+        self._risen_index = 0  # of the entry that has brought an old log to LEVEL_MIN
 
         results = ResultApplier(
             host.store,
@@ -109,7 +112,22 @@ class LogSubsystem(Subsystem):
 
         The node may be stopping for an upgrade, after which its handlers could do something else.
         """
-        return self.saving.replay_needs_program and self._state.is_whole() and not self._stall
+        is_needed = self.saving.replay_needs_program or self._has_old_entries()
+        return is_needed and self._state.is_whole() and not self._stall
+
+    def agreement_changed(self) -> None:
+        """Notice the end of an old log. A new cluster also rises from level 1, but has no data."""
+        store = self._host.store
+        before, self._level = self._level, store.level
+        if before < LEVEL_MIN <= store.level and (before > 1 or store.data):
+            self._risen_index = store.agreement.index
+
+    def _has_old_entries(self) -> bool:
+        """Whether a restart would replay entries from below LEVEL_MIN.
+
+        They need the program as it was then, so a snapshot should replace them soon.
+        """
+        return self.saving.index < self._risen_index
 
     def clear(self) -> None:
         """Drop all data, because only the log and snapshots define them."""
@@ -139,6 +157,8 @@ class LogSubsystem(Subsystem):
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         if self._state.is_whole():
             self._checks.outcomes.tick(self.applier.index, self.applier.term)
+            if self._has_old_entries() and not self.saving.writer.busy:
+                self.saving.ask()
         self.saving.check_soon()  # the settings may have changed
         if is_under_dev() and self.saving.replay_needs_program:
             # Under `pyraft-fast dev`, a node is often killed and restarted with edited handlers. A

@@ -51,7 +51,7 @@ from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.upgrades.agreement import Program
 from pyraft_fast._server.upgrades.programs import CannotApply
-from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.computed import ResultHeader
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
@@ -371,6 +371,7 @@ class Replica:
 
     def agreement_changed(self) -> None:
         self.cluster.clocks.agreed()
+        self.log.agreement_changed()
         # The proposer may have been stopped only because the level was too low. We decide that
         # again once the current entry has been applied.
         if self._host.store.level >= LEVEL_MIN and not self.paths.proposer.serving:
@@ -412,25 +413,30 @@ class Replica:
     def write_ahead(self, words: list[Any], on_dropped: Callable[[], None] | None = None) -> None:
         """Propose a system command, ahead of the clients' unsent writes.
 
-        It normally goes through the proposer, which drops it if it cannot be sent in time, and
-        otherwise resends it until it is applied exactly once.
-        `propose_control` bypasses the proposer, but may lose or repeat the command. So we use that
-        only where the proposer cannot get the command through:
-
-        - Below LEVEL_MIN, the proposer sends nothing at all, not even the agreement that would
-          raise the level.
-        - While the monitor is undecided, this node executes no writes of machines. A session's
-          batches apply in order, so one such write that is already sent would block a change of the
-          agreement (AGREEMENT_ENTRIES) until the difference is settled.
-
-        An agreement survives both risks. `Negotiator` proposes it again if it is lost, and it
-        names the agreement that it replaces, so a second copy is out of date.
+        The proposer drops it if it cannot be sent in time, and otherwise resends it until it is
+        applied exactly once. Below LEVEL_MIN the proposer sends nothing, so the steps of an old
+        migration, for which the rise waits, bypass it.
         """
-        is_urgent = self.checks.monitor.is_undecided and words[0] in AGREEMENT_ENTRIES
-        if self._host.store.level < LEVEL_MIN or is_urgent:
+        if self._host.store.level < LEVEL_MIN:
             self.link.propose_control(words)
         else:
             self.paths.proposer.write_ahead(words, SYSTEM_TARGET, on_dropped)
+
+    def propose_agreement(self, *commands: list[Any]) -> None:
+        """Like `write_ahead`, but also gets through while the digests are undecided.
+
+        This node then executes no writes of machines. A session's batches apply in order, so one
+        such write that is already sent would block the agreement until the difference is settled.
+
+        `propose_control` may lose or repeat an entry, and an agreement survives both. `Negotiator`
+        proposes it again if it is lost, and it names the agreement that it replaces, so a second
+        copy is out of date.
+        """
+        if self._host.store.level < LEVEL_MIN or self.checks.monitor.is_undecided:
+            self.link.propose_control(*commands)
+        else:
+            for words in commands:
+                self.write_ahead(words)
 
     def send_note(self, nid: str, note: bytes) -> None:
         self.link.send_note(nid, note)

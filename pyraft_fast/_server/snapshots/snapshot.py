@@ -37,13 +37,12 @@ from pyraft_fast._storage.disk import FULL, Disk, opened, read_exactly, replacin
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import (
     Meta,
-    StoredItems,
     snapshot_path,
     verify_snapshot,
     write_temporary,
 )
 from pyraft_fast._store.rules import JSON_VALUES, TAGGED_SCALARS
-from pyraft_fast.errors import CommandError, RaftException, SnapshotError, StorageError
+from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.future import Future
 
 logger = get_logger(__name__)
@@ -310,7 +309,7 @@ def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: Bina
 
     status = 1
     try:
-        write_in_oldest_format(path, meta, items())
+        write_at_level(path, meta, items())
     except RaftException as error:
         report = str(error).encode("utf-8", "replace")
         if isinstance(error, StorageError) and error.errno in FULL:
@@ -326,32 +325,17 @@ def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: Bina
     return status
 
 
-def write_in_oldest_format(path: str, meta: Meta, items: Iterable[Any]) -> None:
-    """Write the temporary file in the format of its level, unless a value needs a later one.
+def write_at_level(path: str, meta: Meta, items: Iterable[Any]) -> None:
+    """Write the temporary file, and fail on a value that the level has reported as unstorable.
 
-    The checks of level 9 can let a Decimal into the data. We save it, since its write was
-    acknowledged. The file then gets the version of level 10, so that release 0.9 refuses it as too
-    new instead of taking it for damaged. The cluster's own level is in `meta.agreement`, and stays.
+    A snapshot does not say which values were reported. So the rest of an old log would have other
+    results if it were replayed from a snapshot that holds such a value, like half an emoji.
     """
-    check_abort = parent_watch()
-    if meta.level >= JSON_VALUES or not isinstance(items, StoredItems):
-        write_temporary(path, meta, items, check_abort=check_abort)
-        return
-
-    def write_at(level: int) -> None:
-        begin_entry(level)  # the encoder now refuses the types that this level lacks
-        try:
-            write_temporary(path, meta._replace(level=level), items, check_abort=check_abort)
-        finally:
-            end_entry()
-
+    begin_entry(meta.level if meta.level >= JSON_VALUES else TAGGED_SCALARS)
     try:
-        write_at(meta.level)
-    except CommandError, SnapshotError:
-        # Level 10 relies on failing here for half an emoji; see `is_faulty` in the keyspace.
-        if meta.level >= TAGGED_SCALARS:
-            raise
-        write_at(TAGGED_SCALARS)
+        write_temporary(path, meta, items, check_abort=parent_watch())
+    finally:
+        end_entry()
 
 
 def parent_watch() -> Callable[[], None]:

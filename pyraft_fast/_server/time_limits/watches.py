@@ -28,7 +28,7 @@ from pyraft_fast._native._system import interrupt
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.time_limits.leader_watch import BUSY
-from pyraft_fast._store import rules, ttl_pause
+from pyraft_fast._store import ttl_pause
 from pyraft_fast._store.computed import Executor, Interrupted, NamedRead
 from pyraft_fast.errors import CommandError
 
@@ -176,9 +176,7 @@ class WriteWatch(Watch):
         If it `is_resumed`, it continues a batch, whose delay adds up. So many calls of 0.1 s are
         reported like one slow call.
         """
-        store = self._host.store
-        can_extend = store.level >= rules.EXTENDED_LEASES
-        self._has_leases = can_extend and ttl_pause.has_leases(store.databases)
+        self._has_leases = ttl_pause.has_leases(self._host.store.databases)
         self.thread = get_ident()
         with self.lock:
             self._is_in_pipeline = is_in_pipeline

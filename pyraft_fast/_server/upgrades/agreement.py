@@ -28,7 +28,7 @@ never be corrected. A later level adds one that notices more edits instead:
 fingerprint: the last in this table that both have. So it is not transitive. Two offers that differ
 only in `source` both match a version that was agreed at level 8, but do not match each other.
 
-From level 8 on (GROUPED_HANDLERS), a version also has a `layout`, which `is_same` ignores. It says
+A version also has a `layout`, which `is_same` ignores. It says
 which arguments are data keys, so that a sharded cluster can route the command.
 """
 
@@ -43,7 +43,6 @@ from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._store.agreement import Agreement, HandlerVersion, KeyLayout, Lacking
-from pyraft_fast._store.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SOURCES
 
 # A note begins with its kind and the version of its format. Kinds must be unique among all notes
 # between serving processes; `digests`, for example, has 0 to 2 and 6.
@@ -177,12 +176,12 @@ def decode(note: bytes) -> Program | None:
 
 
 def without_names(offers: Offers) -> dict[str, tuple[HandlerVersion, ...]]:
-    """Drop `named_source` from the offers, which levels below 10 do not have."""
+    """Drop `named_source` from the offers, to make room in a note."""
     return {name: tuple(map(HandlerVersion.without_names, offer)) for name, offer in offers.items()}
 
 
 def without_sources(offers: Offers) -> dict[str, tuple[HandlerVersion, ...]]:
-    """Drop `source` and `named_source` from the offers, which levels below 9 do not have."""
+    """Drop `source` and `named_source` from the offers, to make room in a note."""
     return {
         name: tuple(map(HandlerVersion.without_source, offer)) for name, offer in offers.items()
     }
@@ -236,20 +235,11 @@ def next_agreement(
     def handlers[T](commands: Mapping[str, T]) -> dict[str, T]:
         return {key: commands[key] for key in commands if key.rpartition(".")[0] not in machines}
 
-    # Drop the fingerprints that `level` does not have: `source` begins at COUNTED_SOURCES (9), and
-    # `named_source` at NAMED_SOURCES (10).
     offers = {nid: handlers(program.offers) for nid, program in programs.items()}
-    if level < COUNTED_SOURCES:
-        offers = {nid: without_sources(offered) for nid, offered in offers.items()}
-    elif level < NAMED_SOURCES:
-        offers = {nid: without_names(offered) for nid, offered in offers.items()}
-
     commands = agree(handlers(current.commands), offers, silent, me)
     for name, handler_version in commands.items():
         if isinstance(handler_version, HandlerVersion):
-            layout = (
-                _next_layout(name, handler_version, offers) if level >= GROUPED_HANDLERS else ()
-            )
+            layout = _next_layout(name, handler_version, offers)
             commands[name] = handler_version._replace(layout=layout)
     changed = current._replace(level=level, commands=commands)
     return None if changed == current else changed
@@ -291,7 +281,7 @@ def _is_settled(
     """
     if not best.is_same(handler_version) or (best.reach and not handler_version.reach):
         return False
-    # The remaining tests concern `source`. Levels below 9 have none, and a stated version is not
+    # The remaining tests concern `source`, which may be unknown. A stated version is not
     # compared by it.
     if not best.source or handler_version.stated:
         return True
@@ -348,7 +338,11 @@ def _next_version(
         can(offer, current) for offer in offers.values()
     ):
         if isinstance(best, HandlerVersion):
-            return current if silent or _is_settled(current, best, offers) else best
+            if silent or _is_settled(current, best, offers):
+                return current
+            # As in `_is_settled`, a needless `full_source` must not end a suspension.
+            is_needless = best.full_source == best.named_source and not current.full_source
+            return best.with_full_source(0) if is_needless and best.is_same(current) else best
         if _is_from_level_8(current):
             # All nodes match the agreed `reach`, but differ in a newer fingerprint. The rise from
             # level 8 does not refuse such a command: it keeps its version until all nodes have the

@@ -49,6 +49,7 @@ class Announcer:
         self.functions = Functions(host.worker_map)
         self.mine = Program(LEVEL, {})  # our announcement; LEVEL is the highest that we know
         self.peers = PeerPrograms(loop.time)
+        self.voters: frozenset[str] = frozenset()  # their ids, which may include ours
         self.is_current = False  # the node has caught up with the log
 
         machines: VersionedMachines | None = getattr(host, "machines", None)  # optional in a `Host`
@@ -126,6 +127,7 @@ class Announcer:
         self.peers.set_members(
             member.nid for member in members.members if member.nid != self._host.nid
         )
+        self.voters = frozenset(member.nid for member in members.members if member.role == "voter")
         self.announce()
 
     def announce(self) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import (
     NodeOffers,
-    is_converting,
+    has_old_conversion,
 )
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
@@ -31,7 +31,7 @@ from pyraft_fast._store.agreement import (
     read_agreement,
 )
 from pyraft_fast._store.databases import COUNT
-from pyraft_fast._store.rules import RANDOM_SEEDS
+from pyraft_fast._store.rules import COMPUTED_WRITES, RANDOM_SEEDS
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, TryAgain
@@ -63,9 +63,7 @@ def do_agree(node: Context, words: Words) -> bool:
     if store.agreement.index != words[1]:
         return False  # it was made without knowing the newest one
     agreement = read_agreement(words[2])
-    if store.level < LEVEL_MIN <= agreement.level and is_converting(store):
-        # A migration from below LEVEL_MIN is still converting items. At the new level, it would
-        # convert the remaining ones in another way, so the level must wait.
+    if agreement.level >= COMPUTED_WRITES and has_old_conversion(store):
         return False
     if len(words) > 3:
         store.databases.seed = words[3]
@@ -77,8 +75,10 @@ class Negotiator:
     """Decides when this node proposes an agreement, and which one.
 
     - Only an entry changes the agreement, and only if it names the agreement that it replaces.
-    - The level never falls. It rises only when needed. Above `LEVEL_MIN`, every member must have
-      reported that it knows the new level.
+    - The level never falls. It rises to `LEVEL_MIN` once a majority has reported that level, and no
+      member a lower one. Waiting for all would let one dead node stop the writes.
+    - Above `LEVEL_MIN`, it rises only when needed, and every member must have reported that it
+      knows the new level.
     """
 
     def __init__(
@@ -114,7 +114,9 @@ class Negotiator:
 
     def follow_up(self) -> None:
         """Propose the migrations and the agreement that are due. Do not call it inside an entry."""
-        self._announcer.machines.drive(self.leads)
+        # Migrations wait for LEVEL_MIN, but the rise in turn waits for one from an older log.
+        if not COMPUTED_WRITES <= self.host.store.level < LEVEL_MIN:
+            self._announcer.machines.drive(self.leads)
         self.consider()
 
     def propose_database_count(self) -> None:
@@ -141,11 +143,6 @@ class Negotiator:
         self._offer_next(agreement)
         return None
 
-    def want(self, level: int) -> None:
-        """Propose a level as soon as all members are known to have it."""
-        self._asked_level = max(self._asked_level, level)
-        self.consider()
-
     def agree_early(self, key: str) -> HandlerVersion | None:
         """If the next agreement would allow a command, propose it now and return that version."""
         agreement = self.host.store.agreement
@@ -169,10 +166,11 @@ class Negotiator:
     def _should_propose(self, agreement: Agreement) -> bool:
         """Whether this node proposes agreements. The leader does, and in two cases a follower."""
         if agreement.level < LEVEL_MIN:
-            # A leader with an older release would stay at this level, where we take no writes. So a
-            # follower proposes too, unless all members are known to be as new as we are. We must
-            # have caught up, because the level also looks this low while the data are being loaded.
-            return self._announcer.is_current and (self.leads or not self.is_known(LEVEL))
+            # A leader with release 0.11 rises by itself only as far as COMPUTED_WRITES, so from
+            # there a follower proposes too. We must have caught up, because the level also looks
+            # this low while the data are being loaded.
+            may_propose = self.leads or agreement.level >= COMPUTED_WRITES
+            return may_propose and self._announcer.is_current
 
         # A command that needs a higher level calls `need` only once, on the node that receives it.
         # The leader does not know of that, so the follower repeats its own proposal. It must hear a
@@ -204,16 +202,29 @@ class Negotiator:
 
     def why_too_old(self) -> str:
         """Why a cluster that is below `LEVEL_MIN` cannot rise to it yet, or ""."""
-        if self.host.store.level >= LEVEL_MIN or self._is_young:
+        store, peers = self.host.store, self._announcer.peers
+        if store.level >= LEVEL_MIN:
             return ""
-        if is_converting(self.host.store):
+        unknown = peers.below(LEVEL_MIN)
+        if older := [nid for nid in unknown if peers.program_of(nid).level]:
+            return (
+                f"some nodes ({', '.join(older)}) run a release before 0.{LEVEL_MIN}; upgrade or "
+                "remove them"
+            )
+        if self._is_young:
+            return ""
+        if has_old_conversion(store):
             return "a migration that an earlier release began has yet to finish"
-        silent = ", ".join(self._announcer.peers.below(LEVEL_MIN))
-        return silent and (
-            f"the log has the format of release 0.{self.host.store.level}, and some nodes "
-            f"({silent}) have not reported that they run 0.{LEVEL_MIN} or later; start, upgrade or "
-            "remove them"
-        )
+
+        # A node that is still awaited may be running an older release, which the rise would stop.
+        _, awaited = self._announcer.active_programs()
+        voters = self._announcer.voters
+        if awaited or (unknown and 2 * len(voters.difference(unknown)) <= len(voters)):
+            return (
+                f"the log has the format of release 0.{store.level}, and some nodes "
+                f"({', '.join(unknown)}) have not reported their release yet; start or remove them"
+            )
+        return ""
 
     def is_known(self, level: int) -> bool:
         """Whether all members, including absent ones, have reported at least this level."""
@@ -227,12 +238,13 @@ class Negotiator:
         # entry that reaches this level carries the first one.
         if agreement.level < RANDOM_SEEDS <= changed.level:
             words.append(self._new_seed())
-        self._owner.write_ahead(words)
 
         # An older release would accept a level that it does not know, and misread the log. So we
         # add a command that it lacks. It stops there, and the command's name tells it why.
-        if changed.level > max(agreement.level, LEVEL_MIN):
-            self._owner.write_ahead([NEEDS_RELEASE[changed.level]])
+        if changed.level > agreement.level:
+            self._owner.propose_agreement([NEEDS_RELEASE[changed.level]], words)
+        else:
+            self._owner.propose_agreement(words)
 
     def is_settling(self) -> bool:
         """Whether some commands may be refused now but become usable shortly.

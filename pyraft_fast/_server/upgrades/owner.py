@@ -13,6 +13,9 @@ class VersionOwner(Protocol):
     def write_ahead(self, words: list[Any], on_dropped: Callable[[], None] | None = None) -> None:
         """Propose a system command, ahead of the clients' unsent writes."""
 
+    def propose_agreement(self, *commands: list[Any]) -> None:
+        """Propose the commands that change the agreement. They may be lost, but only together."""
+
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to one node, or to all others for ""."""
 

@@ -17,9 +17,8 @@ from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._commands.upgrades import NodeOffers, PeerReleases
 from pyraft_fast._native._entry import unpackb
-from pyraft_fast._server.upgrades.peers import PeerPrograms
+from pyraft_fast._server.upgrades.peers import UNREPORTED, PeerPrograms
 from pyraft_fast._store.agreement import unpinned
-from pyraft_fast._store.rules import NEWER_CODE_WRITES
 
 KIND: Final = "outline"
 # A note is [KIND, 0, [is_current, outline]].
@@ -61,8 +60,7 @@ class Rollout:
         differing = []
         for nid in self._peers.members:
             program = self._peers.program_of(nid)
-            # A node below this level takes no part in handing batches to newer code.
-            if program.level >= NEWER_CODE_WRITES and program.machines != machines:
+            if program is not UNREPORTED and program.machines != machines:
                 differing.append(nid)
         for nid in (self.others.keys() | self._sent.keys()).difference(differing):
             self.forget(nid)

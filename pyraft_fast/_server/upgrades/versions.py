@@ -22,10 +22,10 @@ from pyraft_fast._server.upgrades.programs import Function
 from pyraft_fast._server.upgrades.rollout import PREFIX as OUTLINE_PREFIX
 from pyraft_fast._store.agreement import (
     LEVEL,
-    LEVEL_MIN,
     HandlerVersion,
     key_of,
 )
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast.errors import ProtocolError, RaftException
 
 logger = get_logger(__name__)
@@ -152,7 +152,7 @@ class Versions:
         key = key_of(target, name)
         if key not in self.announcer.mine.offers:  # a built-in command
             return self.negotiator.need(level_of(name), name) or function
-        if agreement.level < LEVEL_MIN:
+        if agreement.level < COMPUTED_WRITES:
             return function  # it waits behind the agreement that raises the level
         if self.announcer.machines.machine_of(key):
             return self._dispatch_to_machine(key, function)

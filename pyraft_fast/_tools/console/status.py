@@ -20,8 +20,7 @@ from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, WrongPass, printable
 lazy from pyraft_fast._server.groups.state import FIRST
 lazy from pyraft_fast._server.groups.topology import voters_needed
-lazy from pyraft_fast._store.agreement import LEVEL
-lazy from pyraft_fast._store.full_checks import advice_on_faults
+lazy from pyraft_fast._store.full_checks import FAULT_ADVICE
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
@@ -322,8 +321,7 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
             problems.append(f"{address} {UNSAVED}")
         problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
         if faults := member.get("raft_values_unstorable"):
-            advice = advice_on_faults(int(member.get("raft_level") or LEVEL))
-            problems.append(f"these values {advice}: {faults}")
+            problems.append(f"these values {FAULT_ADVICE}: {faults}")
         if int(member.get("raft_repairs_uncleared") or 0):
             repair = member.get("raft_last_repair", "")
             problems.append(f"data were repaired: {repair}; check them, and send RAFT.REPAIR CLEAR")

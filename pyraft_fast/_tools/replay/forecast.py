@@ -15,10 +15,10 @@ from contextlib import suppress
 from itertools import chain
 from typing import Any, Final, NamedTuple, cast
 
-from pyraft_fast._commands.upgrades import is_converting
+from pyraft_fast._commands.upgrades import raise_old_level
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast._server.upgrades.programs import Definitions
-from pyraft_fast._store.agreement import LEVEL_MIN, HandlerVersion
+from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.machine_plan import MachinePlan
 from pyraft_fast.errors import CommandError
@@ -86,9 +86,7 @@ def machine_forecast(
     store: Store, machines: Registry, retired: Collection[str] = ()
 ) -> dict[str, list[Any]]:
     """The part of `forecast` that concerns machines."""
-    # As in a cluster, the level stays as it is while a machine's items are being converted.
-    if not is_converting(store):
-        _raise_level(store)
+    raise_old_level(store)
     changes = []
     program: dict[str, list[Verdict]] = {}
     for name in machines.unclaimed():
@@ -111,11 +109,6 @@ def machine_forecast(
         "warnings": [*dict.fromkeys(warnings)],
         "refused": [*refused, *machines.misfit_timers()],
     }
-
-
-def _raise_level(store: Store) -> None:
-    """Bring an old backup to the lowest level of built-in behaviour at which new writes run."""
-    store.agree(store.agreement._replace(level=max(store.level, LEVEL_MIN)))
 
 
 class Rehearsal:
@@ -166,7 +159,6 @@ class Rehearsal:
         for words in self._machines.local_entries(lineage):
             action = words[3]  # the words are [command, machine, serial number, action, ...]
             if action in ("switched", "replace"):  # either puts the next version into effect
-                _raise_level(self._store)
                 plan = cast(Migration, lineage.migration).plan
                 self._begin(plan)
                 self._has_migrated |= plan.transition.runs_migrate
@@ -183,6 +175,7 @@ class Rehearsal:
                         "`Stored(missing=...)`"
                     )
             self._machines.apply(None, words)  # None takes the place of the node
+            raise_old_level(self._store)  # it may have waited for this step
 
 
 def _unfilled(lineage: Lineage) -> Iterator[str]:

@@ -12,7 +12,6 @@ from collections.abc import Iterable
 from typing import Any, TypeAlias
 
 from pyraft_fast._store import rules
-from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.machines._values.value_type import ValueType
 
 # A `StoreView` or a `StoredDict`. Their modules import this one.
@@ -29,14 +28,9 @@ class MachineRules:
     def __init__(self, level: int) -> None:
         # One node runs a write, and the log carries its changes. This is False only while an old
         # log is replayed, whose writes every node runs.
-        self.computes_writes = level >= LEVEL_MIN
+        self.computes_writes = level >= rules.COMPUTED_WRITES
         # The call that fires a timer names the timer's write, and an operator can put it on hold.
         self.names_timers = level >= rules.NAMED_TIMERS
-        # A class may remove a field without a migration. The catalog remembers that its data stay.
-        self.keeps_removed_fields = level >= rules.REMOVED_FIELDS
-        # The catalog has the parameters of the writes that timers may call, so that we can refuse a
-        # class that would misread a waiting timer.
-        self.records_timer_calls = level >= rules.TIMER_CALLS
         # A call from an older version of a class is refused if its enums had other numbers.
         self.refuses_renumbered_calls = level >= rules.RENUMBERED_CALLS
         # An answer of type `int | bool` or Any tells True from 1.
@@ -47,10 +41,6 @@ class MachineRules:
         # Even in a write that every node runs, an index refuses a misleading query, such as a range
         # of numbers that it sorts as text.
         self.has_exact_queries = level >= rules.EXACT_QUERIES
-        # A read that finds a generated default missing has its node store one through the log.
-        self.stores_defaults_for_reads = level >= rules.DEFAULTS_FOR_READS
-        # A log entry that adds defaults to an item carries a hash of the old value, not a copy.
-        self.hashes_fills = level >= rules.HASHED_FILLS
         # Even in a write that every node runs, an index raises for a bound that it cannot apply,
         # instead of ignoring that bound.
         self.refuses_unusable_bounds = level >= rules.UNUSABLE_BOUNDS
@@ -61,23 +51,14 @@ class MachineRules:
         self.has_own_codecs = level >= rules.OWN_CODECS
         # A table that a write has cleared is emptied at once, and not item by item.
         self.flushes_tables = level >= rules.FLUSHED_TABLES
-        # The catalog marks the machines from `ready` and the fields of timers, which a restore from
-        # a backup must adjust without the program.
-        self.records_kinds = level >= rules.RECORDED_KINDS
         # The catalog has the class's `drops`, which shows that all nodes want those data deleted.
         self.records_drops = level >= rules.RECORDED_DROPS
-        # The catalog also has the new enum members of a class that only some nodes have.
-        self.reserves_enum_numbers = level >= rules.RESERVED_MEMBERS
-        # The deadlines in `Leases` fields are extended while a migration refuses their renewals.
-        self.extends_frozen_leases = level >= rules.FROZEN_LEASES
         # Even a write that every node runs is undone if it catches the exception of its `wait`.
         self.undoes_swallowed_waits = level >= rules.SWALLOWED_WAITS
         # Even in such a write, a dict that was assigned to a field forgets a removed key's expiry.
         self.forgets_removed_expiries = level >= rules.REMOVED_EXPIRIES
         # Even such a write keeps the fields and enum members that only another release knows.
         self.keeps_unknown = level >= rules.KEPT_UNKNOWN
-        # The catalog says whether a class stores secrets, which the plan of the next must not show.
-        self.records_secrets = level >= rules.RECORDED_SECRETS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -40,14 +40,7 @@ def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bo
     if is_old_log and field in entry.schema:
         return strict_losses(field, entry.schema[field], release.schema.get(field), may_grow)
 
-    evolution = evolution_of(release, field, entry)
-    if evolution.losses or release.rules.keeps_removed_fields:
-        return evolution.losses
-    # Below level 6, the catalog cannot record removed fields.
-    return [
-        f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
-        for path in evolution.removed
-    ]
+    return evolution_of(release, field, entry).losses
 
 
 def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution:

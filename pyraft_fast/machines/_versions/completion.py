@@ -63,13 +63,11 @@ def pages(view: StoreView, names: list[str], only_generated: bool) -> Iterator[P
     """
     items: list[Any] = []
     size = 0
-    # Below level 7, nodes expect the whole old value.
-    is_hashed = view.transaction.current_rules().hashes_fills
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
         completed = completed_item(view, name, stored, only_generated)
         if completed != stored:
-            items += [name, hashed(stored) if is_hashed else stored, completed]
+            items += [name, hashed(stored), completed]
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
             yield Page(count, view.store_name, items)

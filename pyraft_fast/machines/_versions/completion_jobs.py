@@ -48,9 +48,6 @@ class CompletionJobs:
         field into a dict that never declared it.
         """
         entry = self._lineage.entry
-        # Below level 6, the catalog records neither removed fields nor their deletion.
-        if not release.rules.keeps_removed_fields:
-            return []
         # The step "filled" takes a deleted path out of `removed`. One that is listed there again
         # may have data again.
         done = {*entry.dropped} - entry.removed.keys()

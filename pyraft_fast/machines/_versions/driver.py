@@ -74,7 +74,7 @@ class MigrationDriver:
         """
         lineage, entry = self._lineage, self._lineage.entry
         release = lineage.releases.get(entry.version)
-        if release is None or lineage.conflict or not release.rules.reserves_enum_numbers:
+        if release is None or lineage.conflict or not release.rules.computes_writes:
             return
         has_known_enums = release.labels == entry.labels and has_recorded_calls(release, entry)
         if has_known_enums or not self.context.has_mixed_classes():

@@ -39,20 +39,12 @@ class FrozenLeases:
 
         # The `Leases` tables of the stored version, and those of the new class, in which `migrate`
         # may set the first deadlines.
-        self._store_names: set[str] = set()
-        transaction = transition.lineage.transaction
-        # Below level 10, some nodes may not know the step "extend", so we extend nothing.
-        if transaction.current_rules().extends_frozen_leases:
-            stored = transaction.databases.enter(ttl_pause.TABLES).data
-            tables = transition.release.tables.values()
-            self._store_names = {
-                store_name
-                for store_name in stored
-                if store_name.startswith(transition.store_name(""))
-            }
-            self._store_names |= {
-                table.store_name for table in tables if isinstance(table, PausedTtlTable)
-            }
+        stored = transition.lineage.transaction.databases.enter(ttl_pause.TABLES).data
+        tables = transition.release.tables.values()
+        self._store_names = {name for name in stored if name.startswith(transition.store_name(""))}
+        self._store_names |= {
+            table.store_name for table in tables if isinstance(table, PausedTtlTable)
+        }
 
     def extend_if_due(self) -> Job:
         """Extend the leases if the last extension is nearly used up.

@@ -5,7 +5,7 @@ entry describes the class, and also carries forward what earlier ones have left 
 fields, the numbers of enum members that were rolled back, and defaults that are not stored yet.
 
 The leader proposes the result of `record` whenever the class in charge is not `is_recorded`, and as
-part of each switch. A field of the entry is left out below the level at which all nodes know it.
+part of each switch.
 """
 
 from copy import deepcopy
@@ -34,8 +34,7 @@ ROLLBACK_TARGETS_MAX: Final = 32
 def record(lineage: Lineage, release: Release) -> dict[str, Any]:
     """Return the fields of the `CatalogEntry` that describes a class. This stores nothing."""
     lineage.follow_catalog()
-    entry, rules = lineage.entry, release.rules
-    new = _description_to_record(release)
+    entry, new = lineage.entry, release.current
     # If `new` replaces a legacy description, it may show records that were never completed.
     complete = sorted(
         name for name in complete_fields(release, entry) if new.schema[name] == entry.schema[name]
@@ -44,21 +43,16 @@ def record(lineage: Lineage, release: Release) -> dict[str, Any]:
         "version": release.version,
         "schema": new.schema,
         "labels": new.labels,
-        "has_own_codecs": not new.is_legacy,
+        "has_own_codecs": True,
         "complete": complete,
         "defaults": _encoded_defaults(release, entry),
+        "drops": sorted(release.dropped),
+        "kinds": release.kinds,
+        "stores_secrets": new.stores_secrets,
     }
 
     if entry.version == release.version:  # no rollback leads back across a migration
-        recorded["former"] = _rollback_targets(release, entry, new)
-    if rules.records_drops:
-        recorded["drops"] = sorted(release.dropped)
-    if rules.records_kinds:
-        recorded["kinds"] = release.kinds
-    if rules.records_secrets:
-        recorded["stores_secrets"] = release.current.stores_secrets
-    if not rules.keeps_removed_fields:
-        return recorded
+        recorded["former"] = _rollback_targets(release, entry)
 
     # Under a legacy description, a path counts as deleted even if it lies in a type that we could
     # not look into. So when that description is replaced, all paths are deleted again.
@@ -84,20 +78,15 @@ def is_recorded(lineage: Lineage, release: Release) -> bool:
     This must ask for no more than `record` sets, or the leader would record the class for ever.
     """
     entry = lineage.entry
-    is_outdated_legacy = release.description is not _description_to_record(release)
+    is_outdated_legacy = release.description is not release.current
     if entry.version != release.version or is_outdated_legacy or entry.schema != release.schema:
         return False
 
-    rules = release.rules
-    if rules.records_kinds and entry.kinds != release.kinds:
-        return False
-    if rules.records_drops and entry.drops != sorted(release.dropped):
-        return False
-    if rules.records_secrets and entry.stores_secrets != release.current.stores_secrets:
-        return False
-    # This rule and `keeps_removed_fields` both begin at level 6.
-    if rules.records_timer_calls and not (
-        has_recorded_calls(release, entry)
+    if not (
+        entry.kinds == release.kinds
+        and entry.drops == sorted(release.dropped)
+        and entry.stores_secrets == release.current.stores_secrets
+        and has_recorded_calls(release, entry)
         and entry.secrets == release.description.secrets
         and entry.texts == _plain_strings(release.description, entry)
     ):
@@ -127,24 +116,16 @@ def new_drops(lineage: Lineage, release: Release) -> list[str]:
     )
 
 
-def _description_to_record(release: Release) -> Description:
-    """Return the current description, unless the level still demands the entry's legacy one."""
-    return release.current if release.rules.has_own_codecs else release.description
-
-
 def _encoded_defaults(release: Release, entry: CatalogEntry) -> dict[str, bytes]:
     """Return the defaults of the single values. A record among them gains any field it lacks."""
-    fields, rules = release.machine._fields, release.rules
+    fields = release.machine._fields
     # A field that the migration drops begins anew, with the class's own default.
     replaced, own = replaced_fields(release, entry), release.written_shape.defaults
     defaults = fields.defaults | {name: own[name] for name in replaced if name in own}
-    return {
-        name: packb(rules.writer_of(fields.forms[name]).completed(stored))
-        for name, stored in defaults.items()
-    }
+    return {name: packb(fields.forms[name].completed(stored)) for name, stored in defaults.items()}
 
 
-def _rollback_targets(release: Release, entry: CatalogEntry, new: Description) -> list[int]:
+def _rollback_targets(release: Release, entry: CatalogEntry) -> list[int]:
     """Return the checksums of the classes to which the program can roll back from this one."""
     outgoing = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
     targets = [*dict.fromkeys([*entry.former, *outgoing])][-ROLLBACK_TARGETS_MAX:]
@@ -153,8 +134,6 @@ def _rollback_targets(release: Release, entry: CatalogEntry, new: Description) -
         # values, so no rollback remains. The negative number UNRECORDED is no checksum, and must
         # stay (see `CatalogEntry`).
         return [checksum for checksum in targets if checksum < 0]
-    if new.is_legacy:
-        return targets
     # Two different classes may have the same legacy description. If we kept its checksum while
     # recording one of them, the other would pass for a rollback, and its types would go unchecked.
     return [checksum for checksum in targets if checksum != release.legacy_checksum]
@@ -195,7 +174,7 @@ def _removed(lineage: Lineage, release: Release) -> Schema:
     remaining = {}
     for path, described in removed.items():
         # In a very large type, the new class may know the same data by another path.
-        for new_path in _description_to_record(release).proper_paths(path, removed):
+        for new_path in release.current.proper_paths(path, removed):
             if new_path not in declared and field_of_path(path) not in migrated:
                 remaining[new_path] = described
     return remaining

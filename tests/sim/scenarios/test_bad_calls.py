@@ -11,7 +11,6 @@ from pyraft_fast._server.time_limits.leader_watch import BUSY
 from pyraft_fast._server.time_limits.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast._server.time_limits.trials import CHILDREN_MAX
 from pyraft_fast._server.time_limits.watches import BUSY_SECONDS
-from pyraft_fast._store import rules
 from pyraft_fast.machines._classes.timer_table import TimerTable
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process
@@ -430,14 +429,6 @@ def test_a_timer_that_was_not_due_in_the_child_has_not_passed(cluster, monkeypat
     )
     cluster.run(2)
     assert lost(cluster) == [node] and not answers
-
-
-def test_a_timer_stays_suspect_when_the_level_rises_and_gives_it_a_name(cluster, monkeypatch):
-    with monkeypatch.context() as older:
-        older.setattr(rules, "NAMED_TIMERS", 99)
-        node = crash_in_a_timer(cluster)
-    cluster.run(2)
-    assert lost(cluster) == [node]
 
 
 def test_a_node_knows_the_verdicts_as_soon_as_it_has_restarted(cluster):

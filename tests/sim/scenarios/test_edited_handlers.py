@@ -8,7 +8,6 @@ import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast._output.development import SOURCES_VARIABLE
-from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._store.repairs import SUSPENDED
 from tests.sim.cluster import Cluster
 
@@ -114,21 +113,17 @@ def test_a_single_node_does_not_let_an_edited_argument_change_acknowledged_resul
         assert cluster.client().call("deposit") == 2 * 97
 
 
-def test_a_suspension_outlasts_the_rise_that_counts_sources(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    lead = Versions.lead
-    monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
+def test_a_suspension_outlasts_the_rise_that_counts_sources() -> None:
     with Cluster(1, prepare=bank(deposit)) as cluster:
         node, client = cluster.leader(), cluster.client()
         client.call("deposit")
         store = node.host.store
-        old = store.agreement.commands["deposit"]
+        old = store.agreement.commands["deposit"].without_names().without_source()
+        store.agree(store.agreement._replace(commands={"deposit": old}))  # as level 8 has left it
         store.databases.enter(SUSPENDED).put(
             "deposit", f"[[1, {old.code}, False, {old.reach}, ()]]"
         )
-        client.call("raft.upgrade")
-        assert store.agreement.commands["deposit"].named_source
+        cluster.run_until(lambda: store.agreement.commands["deposit"].named_source)
         assert "suspended" in client.send("deposit").error
 
 

@@ -7,7 +7,6 @@ import pytest
 from pyraft_fast import raft, testing
 from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
-from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._store.rng import SeededRandom, independent_random
 from tests.sim.cluster import Cluster
 
@@ -41,13 +40,8 @@ def restart(cluster, node):
     cluster.wait_ready(cluster.start(node))
 
 
-def test_the_seed_comes_with_the_level_and_each_leader_renews_it(monkeypatch):
-    lead = Versions.lead
-    monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
+def test_each_leader_renews_the_seed():
     with Cluster(prepare=prepare) as cluster:
-        restart(cluster, cluster.leader())
-        assert agreed_seed(cluster) == b""
-        cluster.run_until(lambda: not cluster.client().send("raft.upgrade").error)
         first = agreed_seed(cluster)
         restart(cluster, cluster.follower())
         assert agreed_seed(cluster) == first != b""
@@ -70,21 +64,6 @@ def test_no_two_commands_share_their_numbers_at_any_age_of_the_log(index):
                 drawn.append(applier.rng.getrandbits(64))
         applier.index, applier.applying = before, False
     assert len(set(drawn)) == len(drawn)
-
-
-def test_a_draw_is_warned_of_until_the_level_rises(monkeypatch, caplog):
-    lead = Versions.lead
-    monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
-    with Cluster(prepare=prepare) as cluster:
-        agreed_seed(cluster)
-        assert "handler 'draw' draws from node.random below" in caplog.text
-        cluster.run_until(lambda: not cluster.client().send("raft.upgrade").error)
-        agreed_seed(cluster)
-        caplog.clear()
-        cluster.kill(node := cluster.follower())
-        cluster.wait_ready(cluster.start(node))  # it replays the first draws
-        agreed_seed(cluster)
-        assert "node.random" not in caplog.text
 
 
 def test_a_test_cluster_draws_the_same_numbers_each_time():

@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
-from pyraft_fast._store import rules
 from pyraft_fast._store.repairs import RESUME
 from tests.sim.cluster import Cluster, Node
 
@@ -98,16 +97,6 @@ def test_a_node_that_is_merely_down_does_not_end_a_suspension() -> None:
             cluster.client(cluster.leader()).call("raft", "transfer", other.nid)
         cluster.run(15)
         assert repairs(other)["commands_suspended"] == ["seen"]
-
-
-def test_a_suspension_of_an_earlier_level_outlasts_restarts(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(rules, "RESTARTS_RESUME", 1000)
-    with Cluster(prepare=prepare) as cluster:
-        suspend(cluster, odd := cluster.follower())
-        assert not runs_after_restart(cluster, odd)
-        assert "restarted" not in cluster.client().send("seen", "key").error
 
 
 def test_different_handlers_do_not_cost_a_node_either() -> None:

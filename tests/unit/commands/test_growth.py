@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.growth import may_grow, of_text
+from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.spec import SPECS
 from tests.support.peers import REDIS_8, require_version
 from tests.unit.commands.fake_node import FakeNode, shown
@@ -32,28 +32,8 @@ def test_commands_that_may_grow_are_those_of_redis(node: FakeNode, redis_client:
         ("XGROUP destroy s g", False),
         ("function load x", True),
         ("function delete x", False),
-        ("evalsha none 0", False),
-        ("fcall none 0", False),
     ],
 )
 def test_some_commands_grow_with_some_words(node: FakeNode, line: str, grows: bool) -> None:
     words = line.split()
     assert may_grow(SPECS[words[0].lower()], node, words) is grows
-
-
-@pytest.mark.parametrize(
-    ("script", "grows"),
-    [
-        ("return 1", False),
-        ("if redis.call('get', KEYS[1]) == 'x' then redis.call('del', KEYS[1]) end", False),
-        ('redis.pcall ( "DEL", KEYS[1])', False),
-        ("redis.call('del', KEYS[1]) redis.call('SET', KEYS[1], 1)", True),
-        ("local call = redis.call; call('del', KEYS[1])", True),
-        ("redis.call(ARGV[1], KEYS[1])", True),
-        ("redis.call('nosuch')", False),
-        ("#!lua flags=allow-oom\nredis.call('set', KEYS[1], 1)", False),
-        ("#!lua flags=allow-stale\nredis.call('set', KEYS[1], 1)", True),
-    ],
-)  # fmt: skip
-def test_the_commands_of_a_script_decide_whether_it_may_grow(script: str, grows: bool) -> None:
-    assert of_text(script) is grows

@@ -7,7 +7,6 @@ import pytest
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.records import RECORD, TypedValue, dump_record
 from pyraft_fast._commands.handlers.calls import HandlerRun
-from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._native._entry import packb
 from pyraft_fast._rdb.payload import FOOTER_BYTES, TYPED_MARK, seal
 from pyraft_fast._store import codes, rules
@@ -75,7 +74,6 @@ def test_an_older_log_replays_with_flat_records():
     assert copy_by_payload(node, INVOICE) == {"cents": "250", "paid": "0", "rate": "2.0"}
     words = ["restore", "key", "0", text(dump_record(TypedValue(INVOICE, {})))]
     assert str(node.ask(*words)) == "Bad data format"
-    assert SPECS["restore"].level_for(words) == rules.TYPED_RECORDS
 
 
 @pytest.mark.parametrize("value", [*RECORDS, 7, 1.0, False, b"\xff", b"7", text(TYPED_MARK)])

@@ -175,10 +175,6 @@ def test_the_record_of_stops_is_bounded(node) -> None:
     assert len(stopped_scripts(node.store.databases)) == STOPPED_MAX
 
 
-def test_the_base_cannot_be_set_during_an_upgrade() -> None:
-    assert "needs level 8" in str(at_level(7).ask("config", "set", "raft-script-steps", "200000"))
-
-
 @pytest.mark.parametrize(
     "earlier",
     [

@@ -201,7 +201,6 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
         ({}, {"raft_commands_isolated": "photos.shrink"}, "degraded", "they run: photos.shrink"),
         ({}, {"raft_commands_suspended": "up"}, "degraded", "results differed: up"),
         ({}, {"raft_values_unstorable": "key 7"}, "degraded", "fix the handler: key 7"),
-        ({}, {"raft_values_unstorable": "key 7", "raft_level": "9"}, "degraded", "RAFT.UPGRADE"),
         ({}, {"raft_scripts_stopped": "script 1f"}, "degraded", "RAFT.REPAIR CLEAR: script 1f"),
         (
             {"raft_repairs_uncleared": "1", "raft_last_repair": "why"},

@@ -1,21 +1,26 @@
-"""A log of an old level takes no writes until it has risen to that of the release before."""
+"""A log of an old level takes no writes until it has risen to `LEVEL_MIN`."""
 
 from pathlib import Path
 
 import pytest
 
+from pyraft_fast._commands.admin import raft_control
 from pyraft_fast._ipc.pipe import BatchToExecute, RoleStatus
-from pyraft_fast._native._entry import Batch
+from pyraft_fast._native._entry import Batch, decode_record
+from pyraft_fast._server.upgrades import announcer, chooser, negotiator, peers
 from pyraft_fast._server.upgrades.agreement import Program, encode
-from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
-from pyraft_fast._store.rules import NAMED_TIMERS
+from pyraft_fast._store import agreement
+from pyraft_fast._store.agreement import AGREE, LEVEL, LEVEL_MIN, NEEDS_RELEASE
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 from tests.unit.server.fake_peers import of_three
 
+FOLLOWING = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
 
-def old_log() -> FakeLog:
+
+def old_log(level: int = 1) -> FakeLog:
     log = FakeLog()
-    log.level = 1
+    log.level = level
     of_three(log)
     log.append_commands(["set", "key", "old"])
     return log
@@ -25,21 +30,67 @@ def announce(node: FakeNode, nid: str, level: int) -> None:
     node.in_loop(lambda: node.consensus().events.peer_message(nid, encode(Program(level, {}))))
 
 
-def test_writes_wait_until_every_member_has_reported(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def stop_waiting_for_reports(node: FakeNode) -> None:
+    members = service(node).replica.agreement.versions.announcer.peers.members
+    node.in_loop(lambda: members.update(dict.fromkeys(members, -2 * peers.SILENT_SECONDS)))
+
+
+def why_no_write(node: FakeNode) -> str:
+    with node.client() as client:
+        refusal = client.ask("SET key new")
+        assert client.ask("GET key") == "old"
+    assert refusal.startswith("-TRYAGAIN")
+    assert node.in_loop(service(node).readiness.why_not) in refusal
+    assert len(node.log.records) == 2
+    return refusal
+
+
+@pytest.mark.parametrize("level", [1, 5, LEVEL_MIN - 1])
+def test_writes_wait_for_members_that_are_about_to_report(tmp_path, monkeypatch, level) -> None:
     time_out_after(monkeypatch, 0.2)
-    log = old_log()
-    with running(tmp_path, log) as node, node.client() as client:
+    with running(tmp_path, old_log(level)) as node, node.client() as client:
         assert client.ask("GET key") == "old"
         announce(node, "2", LEVEL)
-        refusal = client.ask("SET key new")
-        assert refusal.startswith("-TRYAGAIN") and "some nodes (3) have not reported" in refusal
-        assert node.in_loop(service(node).readiness.why_not) in refusal
-        assert (len(log.records), node.store.level) == (2, 1)
+        assert "some nodes (3) have not reported" in why_no_write(node)
         announce(node, "3", LEVEL)
         eventually(lambda: client.ask("SET key new") == "OK")
-        assert node.store.level == LEVEL_MIN, "the way back stays open"
+        assert node.store.level == LEVEL_MIN
+
+        names = [words[0] for _, words in decode_record(node.log.records[2])]
+        assert names == [NEEDS_RELEASE[LEVEL_MIN], AGREE], "an old release stops before the rise"
+
+
+def test_a_majority_rises_without_a_dead_member(tmp_path, monkeypatch) -> None:
+    time_out_after(monkeypatch, 0.2)
+    with running(tmp_path, old_log(7)) as node, node.client() as client:
+        assert client.ask("GET key") == "old"
+        stop_waiting_for_reports(node)
+        assert "some nodes (2, 3) have not reported" in why_no_write(node)
+        announce(node, "2", LEVEL)
+        eventually(lambda: client.ask("SET key new") == "OK")
+
+
+def test_a_member_with_an_older_release_holds_up_the_rise(tmp_path, monkeypatch) -> None:
+    time_out_after(monkeypatch, 0.2)
+    with running(tmp_path, old_log(7)) as node, node.client() as client:
+        assert client.ask("GET key") == "old"
+        announce(node, "3", LEVEL_MIN - 1)
+        announce(node, "2", LEVEL)
+        stop_waiting_for_reports(node)
+        assert "some nodes (3) run a release before 0.11" in why_no_write(node)
+        announce(node, "3", LEVEL)
+        eventually(lambda: client.ask("SET key new") == "OK")
+
+
+@pytest.mark.parametrize("level", [1, 7])
+def test_a_snapshot_replaces_the_old_entries(tmp_path, level) -> None:
+    log = old_log(level)
+    with running(tmp_path, log) as node:
+        eventually(lambda: service(node).availability.is_current)
+        for nid in "23":
+            announce(node, nid, LEVEL)
+        eventually(lambda: log.snapshots)
+        assert log.snapshots[0][1] >= node.store.agreement.index > 2
 
 
 def test_the_pipeline_waits_for_a_level_that_the_sender_has_seen_first(tmp_path: Path) -> None:
@@ -59,9 +110,9 @@ def test_the_pipeline_waits_for_a_level_that_the_sender_has_seen_first(tmp_path:
         eventually(lambda: log.proposals)
 
 
-def test_a_follower_raises_the_level_for_a_leader_of_the_release_before(tmp_path: Path) -> None:
-    log = old_log()
-    log.role = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
+def test_a_follower_raises_the_level_for_a_leader_of_release_0_11(tmp_path: Path) -> None:
+    log = old_log(COMPUTED_WRITES)
+    log.role = FOLLOWING
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
         for nid in "23":
@@ -69,18 +120,40 @@ def test_a_follower_raises_the_level_for_a_leader_of_the_release_before(tmp_path
         eventually(lambda: node.store.level == LEVEL_MIN)
 
 
+@pytest.fixture
+def next_level(monkeypatch: pytest.MonkeyPatch) -> int:
+    """Pretend that this release knows one more level."""
+    for module in (agreement, announcer, negotiator, raft_control):
+        monkeypatch.setattr(module, "LEVEL", LEVEL + 1)
+    monkeypatch.setitem(NEEDS_RELEASE, LEVEL + 1, "the next release")
+    monkeypatch.setitem(chooser.SYSTEM, "the next release", lambda node, words: None)
+    return LEVEL + 1
+
+
+def test_a_later_level_needs_every_member(tmp_path: Path, next_level: int) -> None:
+    with running(tmp_path, old_log(LEVEL_MIN)) as node, node.client() as client:
+        assert client.ask("GET key") == "old"
+        announce(node, "2", next_level)
+        assert "have not reported their release yet (3)" in client.ask("RAFT.UPGRADE")
+        announce(node, "3", LEVEL)
+        assert "run an older release (3)" in client.ask("RAFT.UPGRADE")
+        announce(node, "3", next_level)
+        assert client.ask("SET key new") == "OK"
+        assert node.store.level == LEVEL_MIN, "the way back stays open"
+        assert client.ask("RAFT.UPGRADE") == next_level
+
+
 def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, next_level: int
 ) -> None:
     time_out_after(monkeypatch, 0.2)
-    log = FakeLog()
-    of_three(log)
-    log.role = following = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
+    log = old_log(LEVEL_MIN)
+    log.role = FOLLOWING
     with running(tmp_path, log) as node, node.client() as client:
         eventually(lambda: service(node).availability.is_current)
         for nid in "23":
-            announce(node, nid, LEVEL)
-        node.in_loop(lambda: node.consensus().events.role(following._replace(serving=False)))
-        assert client.ask("RAFT.TIMER RELEASE").startswith("-CLUSTERDOWN")
-        node.in_loop(lambda: node.consensus().events.role(following))
-        eventually(lambda: node.store.level == NAMED_TIMERS)
+            announce(node, nid, next_level)
+        node.in_loop(lambda: node.consensus().events.role(FOLLOWING._replace(serving=False)))
+        assert client.ask("RAFT.UPGRADE").startswith("-CLUSTERDOWN")
+        node.in_loop(lambda: node.consensus().events.role(FOLLOWING))
+        eventually(lambda: node.store.level == next_level)

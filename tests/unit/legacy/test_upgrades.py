@@ -9,7 +9,8 @@ import pytest
 from pyraft_fast import Index, read, write
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.server.versions import ReplayingVersions
-from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN, Agreement, read_agreement
+from pyraft_fast._store.agreement import LEVEL, Agreement, read_agreement
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -80,16 +81,20 @@ def test_redis_clients_keep_their_answers_until_the_upgrade(level: int, kept: An
     run(lambda m: m.t.update(a=1))
     entries: list[list[Any]] = []
     owner: Any = SimpleNamespace(
-        write_ahead=lambda words, *_: entries.append(words), send_note=None
+        write_ahead=lambda words, *_: entries.append(words),
+        propose_agreement=lambda *commands: entries.append(commands[-1]),
+        send_note=None,
     )
     versions = versions_of(run.node, owner, ReplayingVersions)
     versions.announcer.set_current(True)
     versions.chooser.find_foreign()
     versions.lead(True, False)
-    run.node.store.agree(read_agreement(entries[0][2]))
+    run.node.store.agree(
+        read_agreement(entries[0][2])._replace(level=COMPUTED_WRITES)
+    )  # as 0.11 did
     for entry in entries[1:]:
         run.versions.apply(run.node, entry)
-    assert run.migrate().node.store.level == LEVEL_MIN
+    run.migrate()
     assert repr(run.command("m.pair")) == repr((1, kept))
     assert repr(run.command("m.pair@1")) == "(1, 1)"
     run.node.store.agree(Agreement(LEVEL))

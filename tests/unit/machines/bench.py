@@ -2,14 +2,17 @@
 
 from collections import deque
 from collections.abc import Callable
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast import Machine, RaftNode, read
-from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN, Agreement
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.results import unpack_result
+from pyraft_fast._store.rules import COMPUTED_WRITES, OWN_CODECS
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
+from tests.unit.legacy.old_catalog import recording_as_release_0_8
 
 
 class Base(Machine):
@@ -44,7 +47,7 @@ class Bench:
 
         From level 5 on, its changes are computed and packed as on the stage, and then applied.
         """
-        if self.store.level < LEVEL_MIN:
+        if self.store.level < COMPUTED_WRITES:
             return self.directly(function)
         executor, answers, errors = self.versions.executor, [], []
 
@@ -79,8 +82,9 @@ class Bench:
         return self.node.worker.table.resolve(words[0]).function(self.node, [*words])
 
     def migrate(self) -> Bench:
-        for words in self.versions.local_entries(self.lineage):
-            self.versions.apply(self.node, words)
+        with recording_as_release_0_8() if self.store.level < OWN_CODECS else nullcontext():
+            for words in self.versions.local_entries(self.lineage):
+                self.versions.apply(self.node, words)
         return self
 
 

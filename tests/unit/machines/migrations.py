@@ -3,7 +3,8 @@
 from typing import Any
 
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.steps import step_words
@@ -26,7 +27,7 @@ def step(run: Bench, *words: Any) -> None:
 def switch(run: Bench) -> None:
     """Put version 2 in charge, and leave its items to later steps."""
     lineage, entry = run.lineage, CatalogEntry(2, run.lineage.newest.schema)
-    if run.node.store.level < LEVEL_MIN:
+    if run.node.store.level < COMPUTED_WRITES:
         step(run, "switch", entry.encode(), {}, lineage.entry.encode(), 10, False)
         return
     lineage.migration = Migration(lineage, lineage.newest, run.versions.executor)

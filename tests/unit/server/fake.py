@@ -149,6 +149,9 @@ class FakeConsensus:
         if not self.dead and isinstance(batch, ExecutedBatch):
             self.log.time_ms = max(self.log.time_ms, batch.time_ms)
             if batch.batch:
+                # A change set joins several batches, and carries only one of their numbers.
+                for number in range(len(self.batches) + 1, batch.batch):
+                    self.batches[number] = SIGNATURE
                 self.propose(batch.start, batch.batch, batch.count, batch.payload)
             else:
                 self.log.append(batch.payload, batch.count)

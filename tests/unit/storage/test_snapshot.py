@@ -57,10 +57,15 @@ def test_a_snapshot_is_read_as_it_was_written():
 def test_the_bytes_of_a_file_never_change():
     disk = FakeDisk()
     many = [*ITEMS, *((f"k{i}", i % 8, "v" * (37 * i), i or None) for i in range(400))]
-    snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), many, disk)
+    snapshot.write_snapshot(
+        f"{FOLDER}/x.dat",
+        meta()._replace(level=11, seed=b"s", agreement=b"a", moment_us=1),
+        many,
+        disk,
+    )
     data = bytes(disk.files[f"{FOLDER}/x.dat"].live)
-    assert len(data) == 2959083
-    wanted = "950fd9bb6281488011d543e74b9880c3aba86dd327c8211205f4b1bfae0df29d"
+    assert len(data) == 2959122
+    wanted = "1cdfaa3ceda6fef37090533d7d59567909bf60acb549cb0375ddab47a3d607c2"
     assert hashlib.sha256(data).hexdigest() == wanted
 
 
@@ -293,7 +298,7 @@ def test_a_snapshot_of_a_newer_program_is_no_damage(monkeypatch):
     disk = FakeDisk()
     put(disk, 10)
     with monkeypatch.context() as newer:
-        newer.setattr(snapshot, "VERSION", snapshot.VERSION_SEEDED + 1)
+        newer.setattr(snapshot, "VERSION_MIN", max(snapshot.VERSIONS_KNOWN) + 1)
         path = put(disk, 20)
     for read in (snapshot.verify_snapshot, snapshot.read_meta):
         with pytest.raises(NewerFile, match=r"_20\.dat was written by a newer .* leave its files"):
@@ -307,12 +312,12 @@ def test_only_a_release_that_knows_its_level_opens_a_snapshot(monkeypatch):
     older, newest = (snapshot.snapshot_path(FOLDER, NID, 1, index) for index in (1, 2))
     snapshot.write_snapshot(older, meta(1)._replace(level=9, seed=b"s"), [], disk)
     snapshot.write_snapshot(newest, meta(2)._replace(level=LEVEL, seed=b"s"), [], disk)
-    assert snapshot.read_meta(newest, disk).level == LEVEL
+    assert [snapshot.read_meta(path, disk).level for path in (older, newest)] == [9, LEVEL]
 
-    monkeypatch.setattr(snapshot, "VERSIONS_KNOWN", range(1, 6))  # as in release 0.9
-    assert snapshot.read_meta(older, disk).level == 9
-    with pytest.raises(NewerFile):
-        snapshot.read_meta(newest, disk)
+    monkeypatch.setattr(snapshot, "VERSIONS_KNOWN", range(1, 11))  # as in release 0.10
+    for path in (older, newest):
+        with pytest.raises(NewerFile):
+            snapshot.read_meta(path, disk)
 
 
 def test_the_index_decides_which_is_newest_not_the_clock():

@@ -53,7 +53,6 @@ cdef class Dispatcher:
     cdef BoundCommand _variant_of(self, BoundCommand command, words)
     @cython.locals(client=Connection, transaction=Transaction)
     cdef _find(self, name)
-    cdef _mark_as_text(self, BoundCommand command, words)
     @cython.locals(client=Connection, front=Front)
     cdef _read(self, BoundCommand command, words)
     @cython.locals(client=Connection)

@@ -28,7 +28,6 @@ from pyraft_fast._server.clients.features.transactions import Transaction, exec_
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadGroup
-from pyraft_fast._store.rules import TEXT_PINS
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException, fatal_errors, mark_fatal
 
@@ -253,8 +252,12 @@ class Dispatcher:
                 command = self._find(words[0])
             elif command is not None and debugger.answer(client, command, words):
                 return NOTHING
-        if command is not None and (command.is_machine or command.whole.find_inner is not None):
-            self._mark_as_text(command, words)
+        if (
+            command is not None
+            and (command.is_machine or command.whole.find_inner is not None)
+            and not self.connection.is_packed
+        ):
+            mark_as_text(words)
         # Even the gate may run the program's code. For a read, the reader sees to this.
         if command is not None and not (command.read or command.is_quick):
             front.output.send()
@@ -380,13 +383,6 @@ class Dispatcher:
             return False
         words[:] = real
         return True
-
-    def _mark_as_text(self, command: BoundCommand, words: list[str]) -> None:
-        """Mark a Redis client's pinned call. A write may run on any node, so all must know how."""
-        if not self.connection.is_packed and (
-            command.read or self._front.host.store.level >= TEXT_PINS
-        ):
-            mark_as_text(words)
 
     def _unpack(self, words: list[str]) -> list[str]:
         """The words of a packed call, or none if it has been refused."""

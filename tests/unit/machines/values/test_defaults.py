@@ -169,15 +169,17 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     assert run.migrate()(lambda m: ([*m.t.values()], m.t.is_incomplete)) == (values, False)
 
 
-@pytest.mark.parametrize(("level", "copies"), [(6, 2), (7, 1)])
-def test_a_fill_sends_items_once_and_skips_those_that_changed(level: int, copies: int) -> None:
+@pytest.mark.parametrize("is_hashed", [True, False])
+def test_a_fill_sends_items_once_and_skips_those_that_changed(is_hashed: bool) -> None:
     text = "body " * 200
     first, second = account(("text", str)), account(("text", str), EUROS)
-    old = Bench(machine({"t": dict[str, first]}), level=level).migrate()
+    old = Bench(machine({"t": dict[str, first]})).migrate()
     old(lambda m: m.t.update({name: first(1, text) for name in "abc"}))
-    run = Bench(machine({"t": dict[str, second]}), before=old, level=level)
+    run = Bench(machine({"t": dict[str, second]}), before=old)
     ((_, title, items),) = fills(run.lineage.newest, "t")
-    assert repr(items).count(text) == 3 * copies  # release 0.6 needs the old values
+    assert repr(items).count(text) == 3
+    if not is_hashed:  # logs below level 7 have the old values themselves
+        items[1::3] = [run.store.databases.enter(title).data[name] for name in items[::3]]
 
     run(lambda m: (m.t.update(b=second(7, "new")), m.t.pop("c")))
     run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))

@@ -13,7 +13,6 @@ from zoneinfo import ZoneInfo
 import attrs
 import numpy
 import pydantic
-import pydantic.dataclasses  # without its patch, Python 3.10 cannot resolve a postponed `InitVar`
 import pydantic_core
 import pytest
 from msgspec import ValidationError
@@ -35,7 +34,7 @@ def subclass(base: type) -> Any:
 
 class Address(TypedDict):
     city: str
-    floor: NotRequired[int]
+    floor: "NotRequired[int]"  # noqa: UP037  # as under `from __future__ import annotations`
 
 
 class Tax(Enum):
@@ -44,7 +43,7 @@ class Tax(Enum):
 
 @dataclass
 class Name:
-    typed: InitVar[str]
+    typed: "InitVar[str]"  # noqa: UP037
     folded: str = ""
 
     def __post_init__(self, typed: str) -> None:

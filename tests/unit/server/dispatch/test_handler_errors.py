@@ -33,8 +33,7 @@ ANSWERS: dict[str, tuple[Callable[[], Any], Any]] = {
     "map": (lambda: {"a": Thing()}, ["a", "-ERR handler 'map' returned a Thing, which has no RESP "
                                           "form"]),
     "deep": (nested, f"-ERR handler 'deep' returned a list that cannot be sent: {DEEP}"),
-    "lone": (lambda: "\ud800", "-ERR handler 'lone' returned a str that cannot be sent: "
-                               "UnicodeEncodeError"),
+    "lone": (lambda: "\ud800", "\ufffd"),  # the encoder replaces half an emoji
     "long": (lambda: ["x" * (REPLY_BYTES_MAX // 4)] * 5,
              f"-ERR a reply has at most {REPLY_BYTES_MAX} bytes, and that of 'long' is longer"),
     "last": (lambda: {"quit_after_send": Thing()},
@@ -47,9 +46,7 @@ ANSWERS: dict[str, tuple[Callable[[], Any], Any]] = {
 @pytest.mark.parametrize("name", ANSWERS)
 def test_an_answer_without_form_names_its_handler(tmp_path: Path, name: str, flags: str) -> None:
     make, want = ANSWERS[name]
-    if name == "lone" and flags != "we":
-        want = "\ufffd"  # the reply's encoder replaces half an emoji
-    if flags == "we" and name != "wrong":
+    if flags == "we" and name not in ("wrong", "lone"):
         remark = "; the write has happened"
         want = want + remark if isinstance(want, str) else [want[0], want[1] + remark]
     with running(tmp_path, digests="all") as node, node.client() as client:

@@ -61,7 +61,7 @@ def test_each_handler_is_warned_once_about_a_dropped_deadline(node: RaftNode, ca
 def test_a_handler_that_settles_the_deadline_is_not_warned(node: RaftNode, caplog: Any) -> None:
     for settle in (node.clear_ttl, node.data.pop, lambda key: node.set_ttl(key, node.now() + 9)):
         node.request("set", "k", "1", "ex", 100)
-        run(node, lambda settle=settle: [node.data.update(k=2), settle("k")])
+        run(node, lambda settle=settle: node.data.update(k=2) or settle("k"))
     for line in ("set k 2", "set k 2 xx", "getset k 2", "mset k 2", "incr k", "setex k 5 2"):
         node.request("set", "k", "1", "ex", 100)
         words = line.split()

@@ -300,11 +300,10 @@ def test_a_group_adopts_the_budget_of_scripts_only_at_its_level(moving):
         assert base_steps(target.store.databases) == steps
 
 
-def test_no_slot_moves_to_a_group_that_cannot_store_its_values(moving):
+def test_no_slot_moves_to_a_group_that_has_yet_to_rise(moving):
     source, _ = moving
-    source.store.agree(Agreement(10))
-    links = Mock(call=AsyncMock(return_value=9))  # the target's level
-    with pytest.raises(CommandError, match=r"RAFT\.UPGRADE"):
+    links = Mock(call=AsyncMock(return_value=10))  # the target's level
+    with pytest.raises(TryAgain, match="has yet to rise"):
         asyncio.run(Transfer(Mock(router=source.router), links, Mock()).run())
     assert links.call.await_count == 1
 

@@ -15,8 +15,8 @@ from pyraft_fast._server.digests.running_digest import Sum
 from pyraft_fast._server.repair import repair
 from pyraft_fast._server.upgrades import agreement
 from pyraft_fast._storage.snapshot import read_items
-from pyraft_fast._store import repairs, rules
-from pyraft_fast._store.agreement import AGREE, LEVEL, Agreement
+from pyraft_fast._store import repairs
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.repairs import REPAIR, Declaration
 from pyraft_fast._store.script_cache import sha_of
 from pyraft_fast._store.targets import SYSTEM_TARGET
@@ -253,26 +253,10 @@ def one_differs(node: FakeNode, odd: str) -> None:
     eventually(lambda: info(node)["repairs_uncleared"] > count)
 
 
-def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_later(
-    tmp_path: Path,
-) -> None:
-    log, batch = FakeLog(), _entry.Batch()
-    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_TARGET)
-    log.append(batch.take(), 1)
-    with started(tmp_path, log) as node:
+def test_a_script_that_differs_twice_on_a_minority_is_suspended(tmp_path: Path) -> None:
+    with started(tmp_path) as node:
         join_others(node)
-        for suspended in ([], [], [script(OURS)]):
+        for suspended in ([], [script(OURS)]):
             apply(node, ["eval", OURS, "0"])
             one_differs(node, script(OURS))
             assert info(node)["commands_suspended"] == suspended
-            eventually(lambda: node.store.level == rules.RECURRING_DIFFERENCES)
-
-
-def test_a_repair_raises_the_level_although_another_node_declared_it(tmp_path: Path) -> None:
-    log, batch = FakeLog(), _entry.Batch()
-    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_TARGET)
-    log.append(batch.take(), 1)
-    with started(tmp_path, log) as node:
-        join_others(node)
-        declare(node, 1)
-        eventually(lambda: node.store.level == rules.RECURRING_DIFFERENCES)

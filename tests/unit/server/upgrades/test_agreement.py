@@ -14,7 +14,7 @@ from pyraft_fast._server.upgrades.agreement import (
     encode,
     next_agreement,
 )
-from pyraft_fast._store.agreement import Agreement, HandlerVersion, read_agreement
+from pyraft_fast._store.agreement import LEVEL, Agreement, HandlerVersion, read_agreement
 from tests.support.samples import examples
 
 OLD, NEW = HandlerVersion(1, 7, False), HandlerVersion(1, 8, False)
@@ -117,25 +117,23 @@ def test_notes_come_back_as_they_were(
         assert read_agreement(agreement.encode()) == agreement
 
 
-def agreed_at(level: int, before: HandlerVersion, *offered: HandlerVersion) -> object:
+def agreed(before: HandlerVersion, *offered: HandlerVersion) -> object:
     current = Agreement(8, {"price": before})
-    known = {str(nid): Program(9, {"price": (one,)}) for nid, one in enumerate(offered)}
+    known = {str(nid): Program(LEVEL, {"price": (one,)}) for nid, one in enumerate(offered)}
     assert all(decode(encode(program)) == program for program in known.values())
-    changed = next_agreement(current, level, known, (), "0") or current
+    changed = next_agreement(current, LEVEL, known, (), "0") or current
     return read_agreement(changed.encode()).commands["price"]
 
 
 @pytest.mark.parametrize("layout", [(), (1, 1, 1, 0, 1)])
-def test_sources_count_from_level_9_on_once_all_nodes_have_had_the_same(
+def test_sources_count_once_all_nodes_have_had_the_same(
     layout: tuple[int, ...],
 ) -> None:
     released = HandlerVersion(1, 7, False, 70, layout)
     counted, edited = released._replace(source=1), released._replace(source=2)
-    assert agreed_at(8, released, counted, edited, released) == released
-    assert agreed_at(8, released, counted, counted) == released
-    assert agreed_at(9, released, counted, counted, edited) == released
-    assert agreed_at(9, released, counted, counted) == counted
-    assert agreed_at(9, counted, counted, counted, edited) == ("2",)
+    assert agreed(released, counted, counted, edited) == released
+    assert agreed(released, counted, counted) == counted
+    assert agreed(counted, counted, counted, edited) == ("2",)
 
 
 def test_the_older_fingerprints_follow_a_change_of_python() -> None:
@@ -143,26 +141,25 @@ def test_the_older_fingerprints_follow_a_change_of_python() -> None:
         HandlerVersion(1, 7, False, 70, source=1),
         HandlerVersion(1, 8, False, 80, source=1),
     )
-    assert agreed_at(9, older, newer, older) == older
-    assert agreed_at(9, older, newer, newer) == newer
+    assert agreed(older, newer, older) == older
+    assert agreed(older, newer, newer) == newer
 
 
-def test_the_names_of_definitions_count_from_level_10_on() -> None:
+def test_the_names_of_definitions_count() -> None:
     nameless = HandlerVersion(1, 7, False, 7, (), 7)
     named, twin = nameless._replace(named_source=1), nameless._replace(named_source=2)
-    assert agreed_at(9, nameless, named, twin, nameless) == nameless
-    assert agreed_at(10, nameless, named, named, named) == named
-    assert agreed_at(10, nameless, named, named, twin) == ("2",)
-    assert named.known_fields() == [1, 7, False, 7, (), 7], "a group with 0.9 reads these"
+    assert agreed(nameless, named, named, named) == named
+    assert agreed(nameless, named, named, twin) == ("2",)
+    assert named.known_fields() == [1, 7, False, 7, (), 7], "suspensions store these"
 
 
 def test_the_full_source_counts_once_release_0_11_has_left() -> None:
     released = HandlerVersion(1, 7, False, 7, (), 7, named_source=7)
     full, edited = released.with_full_source(2**32 - 1), released.with_full_source(8)
-    assert isinstance(agreed_at(11, released, full, released, released), HandlerVersion)
-    assert agreed_at(11, released, full, full, full) == full
-    assert agreed_at(11, full, released, full, full) == full, "a node may go back"
-    assert agreed_at(11, full, full, full, edited) == ("2",)
+    assert isinstance(agreed(released, full, released, released), HandlerVersion)
+    assert agreed(released, full, full, full) == full
+    assert agreed(full, released, full, full) == full, "a node may go back"
+    assert agreed(full, full, full, edited) == ("2",)
 
     agreement = Agreement(11, {"price": full})
     assert read_agreement(agreement.encode()) == agreement
@@ -172,5 +169,5 @@ def test_the_full_source_counts_once_release_0_11_has_left() -> None:
 def test_a_full_source_that_adds_nothing_leaves_the_agreement_alone() -> None:
     released = HandlerVersion(1, 7, False, 7, (), 7, named_source=7)
     full, edited = released.with_full_source(7), released.with_full_source(8)
-    assert agreed_at(11, released, full, full, full) == released
-    assert agreed_at(11, released, full, full, edited) == ("2",)
+    assert agreed(released, full, full, full) == released
+    assert agreed(released, full, full, edited) == ("2",)

@@ -23,7 +23,6 @@ def node(tmp_path: Path) -> Iterator[FakeNode]:
 @pytest.fixture
 def client(node: FakeNode) -> Iterator[Client]:
     with node.client() as connected:
-        connected.ask("raft.upgrade")
         yield connected
 
 

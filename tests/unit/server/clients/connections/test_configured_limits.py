@@ -32,9 +32,9 @@ def test_users_of_a_file_are_enforced_in_scripts_too(tmp_path: Path) -> None:
         assert client.ask("GET a").startswith("-NOAUTH")
         assert client.ask("AUTH shop pw", "SET shop:1 1", f"{SET} shop:2") == ["OK"] * 3
         assert client.ask("SET a 1").startswith("-NOPERM")
-        assert "can't access" in client.ask(f"{SET} a")
+        assert "No permissions to access a key" in client.ask(f"{SET} a")
         done = client.ask("MULTI", f"{SET} shop:3", f"{SET} a", "EXEC")[-1]
-        assert done[0] == "OK" and "can't access" in done[1]
+        assert done[0] == "OK" and "No permissions to access a key" in done[1]
         for name in ("shop", "default", '"shop\\n~*\\n+@all"'):
             assert client.ask(f"RAFT.AS {name} {SET} a").startswith("-NOPERM")
         assert b"~shop:*" in b"".join(node.log.records), "other nodes have no such file"
@@ -70,8 +70,11 @@ def test_a_renamed_command_has_only_its_new_name(tmp_path: Path) -> None:
         assert client.ask("Incr a") == "-ERR unknown command 'Incr', with args beginning with: 'a' "
         for command in ("flushall", f"RAFT.ONCE s 1 {2**50} FLUSHALL", f"RAFT.AS default {FLUSH}"):
             assert client.ask(command).startswith("-ERR unknown command"), command
-        assert "can't run this command" in client.ask(FLUSH)
-        assert "can't run this command" in client.ask("MULTI", FLUSH, "EXEC")[-1][0]
+        assert "no permissions to run the 'flushall' command" in client.ask(FLUSH)
+        assert (
+            "no permissions to run the 'flushall' command"
+            in client.ask("MULTI", FLUSH, "EXEC")[-1][0]
+        )
         assert client.ask(f"{SET} b", "DBSIZE") == ["OK", 2]
 
 

@@ -96,7 +96,7 @@ def test_a_script_of_a_transaction_has_the_rules_that_are_in_force_at_its_end(
         assert app.ask("MULTI", select, script + "x", script + "app:1")[-1] == "QUEUED"
         admin.ask("ACL SETUSER app resetkeys ~app:*")
         told, mine = app.ask("EXEC")[1:]
-        assert "can't access at least one of the keys" in str(told)
+        assert "No permissions to access a key" in str(told)
         assert mine == ("mine" if select == "SELECT 0" else None)
 
 
@@ -172,12 +172,12 @@ def test_scripts_have_the_permissions_of_their_user(node: FakeNode, call: str) -
         return app.ask(f'{call} "return {code}" 0')
 
     assert ask("redis.call('get','app:1')") is None
-    assert "can't access at least one of the keys" in ask("redis.call('get','x')")
-    assert ask("redis.pcall('del','app:1').err").endswith("can't run this command or subcommand")
+    assert "No permissions to access a key" in ask("redis.call('get','x')")
+    assert ask("redis.pcall('del','app:1').err").endswith("no permissions to run the 'del' command")
     assert "-NOPERM" in app.ask(f'{call} "return 1" 1 x')
     assert app.ask("MULTI", f"{call} \"return redis.pcall('get','x').err\" 0", "EXEC")[2][
         0
-    ].startswith("ERR The user")
+    ].startswith("ERR ACL failure in script")
     assert client_of(node).ask("EVAL \"return redis.call('get','x')\" 0") is None, "others are free"
     entries = {tuple(one[3:10:2]) for one in client_of(node).ask("ACL LOG")}
     assert {("key", "lua", "x", "app"), ("command", "lua", "del", "app")} <= entries
@@ -190,7 +190,7 @@ def test_a_write_inside_raft_once_is_checked(node: FakeNode) -> None:
     assert app.ask(once.format(1) + "INCR app:1") == refused("incr")
     assert app.ask(once.format(1) + "SET app:1 1") == "OK"
     script = "EVAL \"return redis.call('set','x','1')\" 0"
-    assert "can't access" in app.ask(once.format(2) + script)
+    assert "No permissions to access a key" in app.ask(once.format(2) + script)
     assert "'raft.once' is none" in app.ask("RAFT.ONCE s 1 9 " * 2000 + "SET x 1")
     assert app.ask("RAFT.AS default " + script) == refused("raft.as")
     assert client_of(node).ask("GET x") is None
@@ -202,7 +202,7 @@ def test_only_the_users_own_name_goes_with_a_script(node: FakeNode) -> None:
     script = "EVAL \"return redis.call('set','x','1')\" 0"
     assert app.ask("RAFT.AS default " + script) == refused("raft.as")
     assert app.ask("RAFT.ONCE s 1 9 RAFT.AS default " + script) == refused("raft.as")
-    assert "can't access" in app.ask("RAFT.AS app " + script)
+    assert "No permissions to access a key" in app.ask("RAFT.AS app " + script)
     assert "carries no 'set'" in client_of(node).ask("RAFT.AS default SET x 1")
 
 
