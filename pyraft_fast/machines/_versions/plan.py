@@ -95,8 +95,8 @@ def conflict_of(lineage: Lineage, release: Release) -> str:
     # the level, after which the catalog gets the current kind of description.
     if f"stored as {CUSTOM}" in text:
         text += (
-            ". If only Python has changed, first run this program on the earlier Python, "
-            "and send RAFT.UPGRADE"
+            ". If only Python has changed, first run this program with release 0.11 on the "
+            "earlier Python, and send RAFT.UPGRADE"
         )
     return text
 
