@@ -80,7 +80,7 @@ test-posix:
 	$(call copy-tree,build/posix)
 	CC=clang PYRAFT_FAST_POSIX=1 PYRAFT_FAST_OBJECTS=$(CURDIR)/build/objects $(MAKE) -C build/posix test VENV=.venv
 
-## Some tests of ext/, and a cluster of three, on arm64 under qemu. Needs Debian.
+## Some tests of ext/, and a cluster of three, on arm64 under qemu. Needs Debian and micromamba.
 ARM = $(CURDIR)/build/arm
 ARM_TESTS ?= $(patsubst %,tests/unit/native/test_%.py,entry_record lua rdb)
 ARM_PYTHON = env -u PYTHONDONTWRITEBYTECODE PATH="$(ARM)/bin:$$PATH" python

@@ -88,7 +88,7 @@ RECORDS: Final = {
     "struct": "class {}(Struct, rename='upper'):",
     "named": "class {}(NamedTuple):",
     "keyed": "class {}(TypedDict):",
-    "extended": "class {}(typing_extensions.TypedDict):",  # pydantic needs it before Python 3.12
+    "extended": "class {}(typing_extensions.TypedDict):",
 }
 NEWER: Final = ("rate", "hooked", "OrderedDict", "iterable", "aliased")  # exact from level 9
 PYDANTIC: Final = ("model", "checked")
