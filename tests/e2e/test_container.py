@@ -27,8 +27,7 @@ def podman(*words: str) -> str:
 @pytest.fixture
 def name() -> Iterator[str]:
     """The name of a new image. A container and a volume of that name are removed with it."""
-    python = dict(steps())["ARG"].removeprefix("PYTHON=")
-    base = dict(steps())["FROM"].replace("${PYTHON}", python)
+    base = dict(steps())["FROM"]
     if subprocess.run(["podman", "image", "exists", base]).returncode:
         pytest.skip(f"the base image is missing; run `podman pull {base}`")
     name = f"pyraft-fast-test-{secrets.token_hex(4)}"

@@ -62,7 +62,6 @@ class LogSubsystem(Subsystem):
         self._checks = checks
         self._stall = agreement.stall
         self._level = host.store.level
-        self._risen_index = 0  # of the entry that has brought an old log to LEVEL_MIN
 
         results = ResultApplier(
             host.store,
@@ -112,22 +111,18 @@ class LogSubsystem(Subsystem):
 
         The node may be stopping for an upgrade, after which its handlers could do something else.
         """
-        is_needed = self.saving.replay_needs_program or self._has_old_entries()
+        is_needed = self.saving.replay_needs_program or self.saving.is_overdue
         return is_needed and self._state.is_whole() and not self._stall
 
     def agreement_changed(self) -> None:
-        """Notice the end of an old log. A new cluster also rises from level 1, but has no data."""
+        """Have a snapshot replace an old log, whose entries need the program as it was then.
+
+        A new cluster also rises from level 1, but has no data at that point.
+        """
         store = self._host.store
         before, self._level = self._level, store.level
         if before < LEVEL_MIN <= store.level and (before > 1 or store.data):
-            self._risen_index = store.agreement.index
-
-    def _has_old_entries(self) -> bool:
-        """Whether a restart would replay entries from below LEVEL_MIN.
-
-        They need the program as it was then, so a snapshot should replace them soon.
-        """
-        return self.saving.index < self._risen_index
+            self.saving.cover(store.agreement.index)
 
     def clear(self) -> None:
         """Drop all data, because only the log and snapshots define them."""
@@ -157,8 +152,8 @@ class LogSubsystem(Subsystem):
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         if self._state.is_whole():
             self._checks.outcomes.tick(self.applier.index, self.applier.term)
-            if self._has_old_entries() and not self.saving.writer.busy:
-                self.saving.ask()
+            if self.saving.is_overdue:  # an idle node has no turn that would check this
+                self.saving.write_if_due()
         self.saving.check_soon()  # the settings may have changed
         if is_under_dev() and self.saving.replay_needs_program:
             # Under `pyraft-fast dev`, a node is often killed and restarted with edited handlers. A

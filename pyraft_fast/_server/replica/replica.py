@@ -53,6 +53,7 @@ from pyraft_fast._server.upgrades.agreement import Program
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.computed import ResultHeader
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, Uncertain
@@ -414,10 +415,10 @@ class Replica:
         """Propose a system command, ahead of the clients' unsent writes.
 
         The proposer drops it if it cannot be sent in time, and otherwise resends it until it is
-        applied exactly once. Below LEVEL_MIN the proposer sends nothing, so the steps of an old
-        migration, for which the rise waits, bypass it.
+        applied exactly once. Below LEVEL_MIN it sends nothing. But the rise waits for a migration
+        from below COMPUTED_WRITES, so the steps of that bypass the proposer.
         """
-        if self._host.store.level < LEVEL_MIN:
+        if self._host.store.level < COMPUTED_WRITES:
             self.link.propose_control(words)
         else:
             self.paths.proposer.write_ahead(words, SYSTEM_TARGET, on_dropped)

@@ -156,7 +156,7 @@ class StoreView(EncodedStore):
         error = TryAgain(f"'{transaction.command}' was not executed: {why}")
         # `default_writer` sends the default through the log. Without it, the caller must wait for
         # the leader's pass over all items. A direct read may not change the writer's requests.
-        if transaction.default_writer is not None:
+        if transaction.rules.computes_writes and transaction.default_writer is not None:
             if transaction.in_direct_read():
                 raise NeedsServingThread
             # A loop would stop again at the next item, so it asks for all of them at once.

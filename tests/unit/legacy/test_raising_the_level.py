@@ -11,6 +11,7 @@ from pyraft_fast._server.upgrades import announcer, chooser, negotiator, peers
 from pyraft_fast._server.upgrades.agreement import Program, encode
 from pyraft_fast._store import agreement
 from pyraft_fast._store.agreement import AGREE, LEVEL, LEVEL_MIN, NEEDS_RELEASE
+from pyraft_fast._store.databases import COUNT
 from pyraft_fast._store.rules import COMPUTED_WRITES
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 from tests.unit.server.fake_peers import of_three
@@ -80,6 +81,14 @@ def test_a_member_with_an_older_release_holds_up_the_rise(tmp_path, monkeypatch)
         assert "some nodes (3) run a release before 0.11" in why_no_write(node)
         announce(node, "3", LEVEL)
         eventually(lambda: client.ask("SET key new") == "OK")
+
+
+def test_the_commands_of_the_node_itself_wait_too(tmp_path, monkeypatch) -> None:
+    time_out_after(monkeypatch, 0.2)
+    with running(tmp_path, old_log(7)) as node:
+        eventually(lambda: service(node).availability.is_current)
+        node.in_loop(lambda: service(node).replica.write_ahead([COUNT, 4]))
+        why_no_write(node)
 
 
 @pytest.mark.parametrize("level", [1, 7])

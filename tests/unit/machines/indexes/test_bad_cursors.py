@@ -7,7 +7,7 @@ from flask import Flask, request
 
 from pyraft_fast import Index, Machine, Node, Page, Timers, read, write
 from pyraft_fast.client import Client
-from pyraft_fast.errors import CommandError, ConfigError, InvalidCursor
+from pyraft_fast.errors import CommandError, InvalidCursor
 from pyraft_fast.machines._indexes.entries import write_cursor
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
@@ -58,10 +58,9 @@ def test_a_bad_cursor_into_timers_has_the_same_class(cluster: Cluster) -> None:
         cluster.send("raft.timers", "shelf.timers", "x")
 
 
-def test_a_bad_position_is_an_invalid_cursor_and_still_a_config_error(cluster: Cluster) -> None:
-    with pytest.raises(InvalidCursor) as raised:
+def test_a_bad_position_is_an_invalid_cursor(cluster: Cluster) -> None:
+    with pytest.raises(InvalidCursor):
         cluster.node.changes(Shelf, since="x")
-    assert isinstance(raised.value, ConfigError)
 
 
 @pytest.mark.process

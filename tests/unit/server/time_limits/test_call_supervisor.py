@@ -1,6 +1,5 @@
 """Bad writes with real threads, children and files. The scenarios cover whole clusters."""
 
-import asyncio
 import contextlib
 import ctypes
 import faulthandler
@@ -95,7 +94,7 @@ class Valves(Machine):
 
     @write
     def close_later(self, name: str) -> None:
-        asyncio.get_running_loop().call_soon(self.opened.pop, name, None)
+        ENGINES[0].thread._bare_loop.call_soon(self.opened.pop, name, None)
 
     @write(waits=True)
     def take(self, name: str) -> int | None:
