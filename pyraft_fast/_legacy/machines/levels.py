@@ -19,6 +19,7 @@ from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.rules import COMPUTED_WRITES, EXACT_CLASSES, OWN_CODECS
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
@@ -103,8 +104,9 @@ class EarlierLevels:
         lineages = [*self._lineages.values()]
         if rules.AGREEMENTS <= level < EXACT_CLASSES:
             self._use_codecs(lineages, former_type if level < OWN_CODECS else level9_type)
-        if level == COMPUTED_WRITES:
-            for lineage, _, method, run in self._commands:
+        for lineage, _, method, run in self._commands:
+            is_unasked = level == LEVEL_MIN and rules.UNASKED in lineage.entry.former
+            if level == COMPUTED_WRITES or is_unasked:
                 traits = method.answer.traits
                 if traits.may_show_bools and not traits.is_unknown_to_msgspec:
                     old = cache(partial(Level2ValueType, method.answer))
@@ -239,8 +241,13 @@ class EarlierLevels:
 def _kept_answer(
     lineage: Lineage, run: CommandRun, old: Callable[[], Any], new: Callable[[Any], Any], value: Any
 ) -> Any:
-    """A state from level 2 keeps that level's answers, such as OK for True inside a tuple."""
-    is_kept = not run.is_typed and rules.UNRECORDED in lineage.entry.former
+    """A state from level 2 keeps that level's answers, such as OK for True inside a tuple.
+
+    At LEVEL_MIN, a handler in the log gets the new answer, as it does on a node of that release.
+    """
+    transaction = lineage.transaction
+    is_replicated = transaction.store.level == LEVEL_MIN and transaction.tracker.is_applying
+    is_kept = not (run.is_typed or is_replicated) and rules.UNRECORDED in lineage.entry.former
     return old().answer(value) if is_kept else new(value)
 
 

@@ -23,6 +23,7 @@ from pyraft_fast._store.agreement import (
     key_of,
     read_value,
 )
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
 
@@ -79,13 +80,17 @@ class ReplayingNegotiator(Negotiator):
         """With a rise from level 2, note in the catalog which machines have a state from there.
 
         Nobody asked for that rise, so their Redis clients keep their answers until the next one.
+        The note needs a catalog, and must come before LEVEL_MIN, so the level rises in two steps.
         """
+        machines, names = self._announcer.machines, self._announcer.mine.machines
+        is_rise = agreement.level < rules.MACHINE_CATALOG <= changed.level
+        stored = {name: machines.stored_version(name) for name in names} if is_rise else {}
+        if any(stored.values()):
+            changed = changed._replace(level=COMPUTED_WRITES)
         super()._offer(agreement, changed)
-        for name in self._announcer.mine.machines:
-            is_rise = agreement.level < rules.MACHINE_CATALOG <= changed.level
-            if is_rise and (version := self._announcer.machines.stored_version(name)):
-                entry = {"former": [rules.UNRECORDED], "version": version}
-                self.propose([MIGRATE, name, 0, "note", msgspec.json.encode(entry)])
+        for name in filter(stored.get, stored):
+            entry = {"former": [rules.UNRECORDED, rules.UNASKED], "version": stored[name]}
+            self.propose([MIGRATE, name, 0, "note", msgspec.json.encode(entry)])
 
 
 class ReplayingVersions(Versions):

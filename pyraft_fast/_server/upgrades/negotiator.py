@@ -241,7 +241,7 @@ class Negotiator:
 
         # An older release would accept a level that it does not know, and misread the log. So we
         # add a command that it lacks. It stops there, and the command's name tells it why.
-        if changed.level > agreement.level:
+        if changed.level > agreement.level and changed.level in NEEDS_RELEASE:
             self._owner.propose_agreement([NEEDS_RELEASE[changed.level]], words)
         else:
             self._owner.propose_agreement(words)

@@ -9,8 +9,7 @@ import pytest
 from pyraft_fast import Index, read, write
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.server.versions import ReplayingVersions
-from pyraft_fast._store.agreement import LEVEL, Agreement, read_agreement
-from pyraft_fast._store.rules import COMPUTED_WRITES
+from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, read_agreement
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -89,13 +88,12 @@ def test_redis_clients_keep_their_answers_until_the_upgrade(level: int, kept: An
     versions.announcer.set_current(True)
     versions.chooser.find_foreign()
     versions.lead(True, False)
-    run.node.store.agree(
-        read_agreement(entries[0][2])._replace(level=COMPUTED_WRITES)
-    )  # as 0.11 did
+    run.node.store.agree(read_agreement(entries[0][2]))
     for entry in entries[1:]:
         run.versions.apply(run.node, entry)
+    run.node.store.agree(Agreement(LEVEL_MIN))
     run.migrate()
     assert repr(run.command("m.pair")) == repr((1, kept))
     assert repr(run.command("m.pair@1")) == "(1, 1)"
-    run.node.store.agree(Agreement(LEVEL))
+    run.node.store.agree(Agreement(LEVEL_MIN + 1))
     assert repr(run.command("m.pair")) == "(1, 1)"
