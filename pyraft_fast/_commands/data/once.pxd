@@ -16,6 +16,7 @@ cdef class Once:
 
     cpdef now_ms(self)
     cpdef NumberedWrite parse(self, words)
+    cdef bint _has_hashes(self) except -1
     cpdef run(self, context, words)
     cpdef admit(self, NumberedWrite write, words)
     cpdef record(self, NumberedWrite write, value, command=*)

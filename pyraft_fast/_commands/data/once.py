@@ -116,16 +116,17 @@ class Once:
         return self._store.now_ms
 
     def add_hash(self, words: list[Any]) -> None:
-        """Hash a write as its caller has sent it, before any default is generated.
-
-        A client encodes a retry differently only for a release that does not know this level.
-        """
-        if self._store.level >= HASHED_REPEATS:
+        """Hash a write as its caller has sent it, before any default is generated."""
+        if self._has_hashes():
             add_command_hash(words)
 
     def parse(self, words: Words) -> NumberedWrite:
         """Read the arguments in front of the wrapped command. Raises CommandError."""
-        return read_envelope(words, self._store.level >= HASHED_REPEATS)
+        return read_envelope(words, self._has_hashes())
+
+    def _has_hashes(self) -> bool:
+        """Only old entries lack them. A new write is logged after the level has risen."""
+        return self._store.level >= HASHED_REPEATS or not self._store.tracker.is_applying
 
     def run(self, context: Context, words: Words) -> object:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
@@ -193,7 +194,6 @@ class Once:
     def _stored_form(self, answer: PackedAnswer) -> bytes:
         if self._store.level >= PACKED_REPEATS:
             return PACKED + answer.data
-        # A node of release 0.7 may get the stored answers in a snapshot.
         return encode(unpack_plain(answer.data), 3, _source(ONCE))
 
     def _record_error(self, write: NumberedWrite, error: RaftException, encoded: bytes) -> RawReply:
