@@ -33,6 +33,7 @@ LONGEST: Final = (
     "tests/sim/test_bugs.py",
     "tests/sim/test_simulator.py",
     "tests/e2e/test_sharing.py",
+    "tests/stored/test_folders.py",
     "tests/unit/testing/test_fuzzing.py",
 )
 FROM_SOURCE: Final = "from_source"

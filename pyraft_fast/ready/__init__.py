@@ -28,8 +28,8 @@ at a time, and every node stores their changes. An exception undoes the whole wr
 If you copy a machine
 ---------------------
 Drop `is_upgraded`, `check_upgraded` and the comparisons with `store.level`, and keep the branch for
-the higher level. A cluster's *level* says which release of pyraft-fast all of its nodes behave
-like. These checks keep the earlier behaviour during a rolling upgrade and in replays of old logs.
+the higher level. A *level* says which release's rules a part of the log follows, and these checks
+keep the earlier behaviour in replays of old logs.
 
 Import `Machine`, `read` and `write` from `pyraft_fast`. A restore raises the tokens and ids only of
 the originals and their subclasses, so you must do that yourself for a copy.
