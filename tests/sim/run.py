@@ -21,6 +21,7 @@ from pyraft_fast._raft.work import Role
 from pyraft_fast._storage import snapshot
 from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.rules import COMPUTED_WRITES
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
 from tests.sim.archives import Archive
@@ -212,7 +213,7 @@ class Simulation:
         if is_old:
             self.first_snapshot = snapshot.Meta(CLUSTER, index, term, EPOCH_MS, membership, {}, 0)
             if "old level" in self.shape.features:
-                level = rng.randrange(2, LEVEL_MIN)
+                level = rng.randrange(COMPUTED_WRITES, LEVEL_MIN)  # our machines need level 5
                 self.first_snapshot = self.first_snapshot._replace(
                     agreement=Agreement(level).encode(), level=level
                 )
