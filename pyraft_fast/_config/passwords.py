@@ -1,8 +1,8 @@
 """Reads passwords and secrets, so that they mean the same in a flag, a variable and a file.
 
 `echo` adds a line end, and Notepad a byte order mark. Neither is part of a password, and nor is
-white space around it. What is not UTF-8 is refused, since it would be another password than its
-owner sees. Failures raise ConfigError, with a message that may name a file but does not quote it.
+white space around it. We refuse text that is not UTF-8, since it would be another password
+than its owner sees. Failures raise ConfigError, whose message may name a file but never quotes it.
 
 Unlike in the cluster secret, a plain second line is part of the password: `openssl rand -base64 50`
 wraps its output, and the four characters in its second line must not let anybody in. While a

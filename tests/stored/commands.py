@@ -1,4 +1,4 @@
-"""What the nodes of `programs/shop.py` are told and asked.
+"""The writes and reads that are sent to the nodes of `programs/shop.py`.
 
 Each line has the lowest level that offers a command, and the command, split as a shell would split
 it. `#` stands for the name of a round, and `%` for its number. A round's keys share a slot.

@@ -1,4 +1,4 @@
-"""What users have stored stays text when a tool or a log shows it."""
+"""Users' stored text stays text when a tool or a log shows it."""
 
 import pytest
 

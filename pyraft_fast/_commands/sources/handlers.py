@@ -70,8 +70,9 @@ def globals_used_by(names: Names, code: Iterable[object]) -> set[tuple[str, str]
     dependencies = Dependencies(names)
     try:
         for layer in layers:
-            for module, node in _definitions(names, layer) if type(layer) is FunctionType else ():
-                dependencies.add_function(module, node, is_wrapped=False)
+            if type(layer) is FunctionType:
+                for module, node in _definitions(names, layer):
+                    dependencies.add_function(module, node, is_wrapped=False)
             for module, kind in _classes(names, layer):
                 dependencies.add_owner(module, kind)
         dependencies.checksum()

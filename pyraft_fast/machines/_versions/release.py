@@ -155,7 +155,7 @@ class Release:
 
     @cached_property
     def _other_codes(self) -> list[int]:
-        """What release 0.11 may announce for this class, depending on its Python."""
+        """The codes that release 0.11 may announce for this class, depending on its Python."""
         return [*map(self._code_with, in_other_dialects(self._migration_codes))]
 
     def _code_with(self, migration_codes: list[int]) -> int:
