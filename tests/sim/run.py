@@ -212,8 +212,8 @@ class Simulation:
             index, term = draw_counter(rng), draw_counter(rng)
         if is_old:
             self.first_snapshot = snapshot.Meta(CLUSTER, index, term, EPOCH_MS, membership, {}, 0)
-            if "old level" in self.shape.features:
-                level = rng.randrange(COMPUTED_WRITES, LEVEL_MIN)  # our machines need level 5
+            if "old level" in self.shape.features:  # our machines need level 5
+                level = rng.choice([rng.randrange(COMPUTED_WRITES, LEVEL_MIN), LEVEL_MIN])
                 self.first_snapshot = self.first_snapshot._replace(
                     agreement=Agreement(level).encode(), level=level
                 )
@@ -266,12 +266,17 @@ class Simulation:
                 self.progress.begin()
             if shape.kinds:
                 self._leave_behind()
+            if "old level" in shape.features:
+                self.operator.upgrade_later()
             self.nemesis.begin()
             self.histories.begin()
             begin = world.now if shape.features else 0.0
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
+            if "old level" in shape.features:
+                is_done = world.run(world.now + HEAL_SECONDS, self.operator.has_upgraded)
+                require(is_done, "the level rises once all members are back")
             self.neighbours.end()
             self.nemesis.is_careless = False
             if "bad calls" in shape.features:

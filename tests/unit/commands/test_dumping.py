@@ -9,6 +9,7 @@ import pytest
 from pyraft_fast._native._entry import packb
 from pyraft_fast._rdb.writer import FORMS, length
 from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.rules import ANY_RDB_VERSION
 from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError
@@ -225,7 +226,7 @@ def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any
         ["exists", "a"], ["restore", "a", "100000000", good], ["ttl", "a"],
         ["restore", "a"], ["dump"],
     ]  # fmt: skip
-    if ours.store.level < LEVEL:  # today, unlike Redis, we read known types of any version
+    if ours.store.level < ANY_RDB_VERSION:  # unlike Redis, we now read known types of any version
         commands.append(["restore", "a", "0", sealed(data, 200), "replace"])
     for command in commands:
         try:

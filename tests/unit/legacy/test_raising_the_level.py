@@ -4,12 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._commands.admin import raft_control
 from pyraft_fast._ipc.pipe import BatchToExecute, RoleStatus
 from pyraft_fast._native._entry import Batch, decode_record
-from pyraft_fast._server.upgrades import announcer, chooser, negotiator, peers
+from pyraft_fast._server.upgrades import peers
 from pyraft_fast._server.upgrades.agreement import Program, encode
-from pyraft_fast._store import agreement
 from pyraft_fast._store.agreement import AGREE, LEVEL, LEVEL_MIN, NEEDS_RELEASE
 from pyraft_fast._store.databases import COUNT
 from pyraft_fast._store.rules import COMPUTED_WRITES
@@ -129,31 +127,21 @@ def test_a_follower_raises_the_level_for_a_leader_of_release_0_11(tmp_path: Path
         eventually(lambda: node.store.level == LEVEL_MIN)
 
 
-@pytest.fixture
-def next_level(monkeypatch: pytest.MonkeyPatch) -> int:
-    """Pretend that this release knows one more level."""
-    for module in (agreement, announcer, negotiator, raft_control):
-        monkeypatch.setattr(module, "LEVEL", LEVEL + 1)
-    monkeypatch.setitem(NEEDS_RELEASE, LEVEL + 1, "the next release")
-    monkeypatch.setitem(chooser.SYSTEM, "the next release", lambda node, words: None)
-    return LEVEL + 1
-
-
-def test_a_later_level_needs_every_member(tmp_path: Path, next_level: int) -> None:
+def test_a_later_level_needs_every_member(tmp_path: Path) -> None:
     with running(tmp_path, old_log(LEVEL_MIN)) as node, node.client() as client:
         assert client.ask("GET key") == "old"
-        announce(node, "2", next_level)
+        announce(node, "2", LEVEL)
         assert "have not reported their release yet (3)" in client.ask("RAFT.UPGRADE")
-        announce(node, "3", LEVEL)
+        announce(node, "3", LEVEL_MIN)
         assert "run an older release (3)" in client.ask("RAFT.UPGRADE")
-        announce(node, "3", next_level)
+        announce(node, "3", LEVEL)
         assert client.ask("SET key new") == "OK"
         assert node.store.level == LEVEL_MIN, "the way back stays open"
-        assert client.ask("RAFT.UPGRADE") == next_level
+        assert client.ask("RAFT.UPGRADE") == LEVEL
 
 
 def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, next_level: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     time_out_after(monkeypatch, 0.2)
     log = old_log(LEVEL_MIN)
@@ -161,8 +149,8 @@ def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
     with running(tmp_path, log) as node, node.client() as client:
         eventually(lambda: service(node).availability.is_current)
         for nid in "23":
-            announce(node, nid, next_level)
+            announce(node, nid, LEVEL)
         node.in_loop(lambda: node.consensus().events.role(FOLLOWING._replace(serving=False)))
         assert client.ask("RAFT.UPGRADE").startswith("-CLUSTERDOWN")
         node.in_loop(lambda: node.consensus().events.role(FOLLOWING))
-        eventually(lambda: node.store.level == next_level)
+        eventually(lambda: node.store.level == LEVEL)
