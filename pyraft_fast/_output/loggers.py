@@ -1,4 +1,4 @@
-"""Loggers that never raise, and never write during a fork.
+"""Loggers that never raise, never write during a fork, and are not disabled by accident.
 
 `logging` passes on what a program's handler, filter or record factory raises. In the middle of a
 node's turn that would halt the node, and the next one when it logs the takeover.
@@ -6,13 +6,16 @@ node's turn that would halt the node, and the next one when it logs the takeover
 A buffered file is locked while it is flushed. If gunicorn's master forked at that moment, the new
 worker would hang at its first log line. So forks and our records wait for each other. They use no
 lock, since a signal handler may log, and the program's handlers have locks of their own.
+
+By default, `dictConfig` and `fileConfig` disable all loggers that exist, and ours exist from the
+import on. A node's errors would then show nowhere, so only a level silences our loggers.
 """
 
 import contextlib
 import logging
 import os
 import time
-from functools import partial
+from functools import cache, partial
 from threading import get_ident
 from typing import Any, Final
 
@@ -25,10 +28,29 @@ _logging_threads: Final[list[int]] = []
 _forking_threads: Final[list[int]] = []
 
 
+class _NeverDisabled:
+    @property
+    def disabled(self) -> bool:
+        return False
+
+    @disabled.setter
+    def disabled(self, wanted: bool) -> None:
+        """Ignore the request."""
+
+
+@cache
+def _never_disabled(kind: type) -> type:
+    """Extend a logger's class, which the program may have chosen with `setLoggerClass`."""
+    return type(kind.__name__, (kind, _NeverDisabled), {})
+
+
 def get_logger(name: str) -> logging.Logger:
     """Like `logging.getLogger`."""
     logger = logging.getLogger(name)
     vars(logger)["_log"] = partial(_log, logger)
+    if not isinstance(logger, _NeverDisabled):
+        kind: type = type(logger)
+        logger.__class__ = _never_disabled(kind)
     if is_under_dev():
         logger.addFilter(is_first_to_log)
     return logger

@@ -3,8 +3,11 @@
 import logging
 import os
 import re
+import subprocess
+import sys
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
@@ -12,6 +15,9 @@ from pyraft_fast import Machine, write
 from pyraft_fast._output.loggers import get_logger
 from tests.sim.cluster import Cluster
 from tests.support.sources import PYTHON
+
+CONFIGURE = "logging.config.dictConfig({'version': 1})"
+CREATE = "node = raft.make_default_node(argv=['-logfile', 'node.log'])"
 
 
 class Canteen(Machine):
@@ -68,3 +74,12 @@ def test_a_fork_waits_for_a_record_that_is_being_written() -> None:
         os._exit(not has_ended.is_set())
     writer.join()
     assert os.waitpid(pid, 0)[1] == 0
+
+
+@pytest.mark.parametrize("order", [(CONFIGURE, CREATE), (CREATE, CONFIGURE)], ids=["early", "late"])
+def test_a_programs_dict_config_does_not_silence_the_node(
+    tmp_path: Path, order: tuple[str, str]
+) -> None:
+    lines = ["import logging.config", "from pyraft_fast import raft", *order, "node.log_warn('hi')"]
+    subprocess.run([sys.executable, "-c", "\n".join(lines)], cwd=tmp_path, check=True, timeout=60)
+    assert "hi" in (tmp_path / "node.log").read_text()
