@@ -7,6 +7,7 @@ must mean the same in all four, so each is declared once, with the rule that che
     flags.py       argument parsers that give advice on mistakes
     address.py     addresses, node ids (`nid`) and member lists (`ensemble`)
     passwords.py   passwords in files and environment variables
+    templates.py   values that still have their quotes, or a placeholder like ${NAME}
     syntax.py      splits a file like redis.conf into *directives*, one for each line
     files/         turns directives into settings, and finds a node's id in its folder
 

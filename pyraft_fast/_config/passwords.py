@@ -4,9 +4,9 @@
 white space around it. We refuse text that is not UTF-8, since it would be another password
 than its owner sees. Failures raise ConfigError, whose message may name a file but never quotes it.
 
-Unlike in the cluster secret, a plain second line is part of the password: `openssl rand -base64 50`
-wraps its output, and the four characters in its second line must not let anybody in. While a
-password is being changed, the other one stands in a line `also PASSWORD`.
+While a password is being changed, the other one stands in a line `also PASSWORD`. A plain second
+line is refused, unless it continues the first: `openssl rand -base64 50` wraps its output, and the
+four characters in its second line must not let anybody in.
 """
 
 import os
@@ -14,6 +14,7 @@ import re
 from typing import Final
 
 from pyraft_fast._base.limits import KIB
+from pyraft_fast._config.templates import UNEXPANDED, is_placeholder
 from pyraft_fast.errors import ConfigError
 
 FILE_BYTES_MAX: Final = 16 * KIB
@@ -24,6 +25,10 @@ NOT_TEXT: Final = re.compile("[\0\ud800-\udfff]")
 # since a secret in base64 may begin with "//".
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
 ALSO: Final = re.compile(r"[\r\n][ \t]*also[ \t]+(\S[^\r\n]*)")
+# What `echo "also NEW" >> file` makes of a file that has no line end.
+APPENDED: Final = re.compile(r"\Salso[ \t]+\S+$|^\S+[ \t]+also[ \t]+\S+$")
+# Base64 in lines of 60 to 76 characters. A line of 64 hex digits is a password of its own.
+WRAPPED: Final = re.compile(r"(?![0-9a-f]{64}\n)([\w+/-]{60,76}\n)+[\w+/=-]{1,76}")
 
 
 def trim(text: str) -> str:
@@ -48,6 +53,11 @@ def is_comment(line: str) -> bool:
     return COMMENT.match(line) is not None
 
 
+def is_surely_comment(line: str) -> bool:
+    """Like `is_comment`, but false for one word such as "#x7Tq", which may have been generated."""
+    return is_comment(line) and (len(line.split()) > 1 or not any(map(str.isalnum, line)))
+
+
 def passwords_in(text: str) -> list[str]:
     """Return the password that our tools send, followed by those in `also` lines."""
     text = trim(text)
@@ -57,35 +67,16 @@ def passwords_in(text: str) -> list[str]:
     return [trim(password) for password in (ALSO.sub("", text), *others)]
 
 
-def check_password(password: str) -> list[str]:
+def check_password(password: str, file: str | None = None) -> list[str]:
     """Return the warnings about the clients' password, or raise ConfigError.
 
-    It is refused if it has several lines and all are comments, as in a template that nobody has
-    filled in. A single such line may be a real password.
-
-    A password is its file's whole text. We cannot skip a comment in it, because clients that read
-    the same file send all of it.
+    A start, a reload and `--check` all judge it here. `file` is where it comes from.
     """
-    main, *others = passwords_in(password)
-    lines = lines_of(main)
-    comments = [*filter(is_comment, lines)]
-    if len(comments) == len(lines) > 1:
-        raise ConfigError(
-            "the password consists of comment lines, which could be guessed; put the password "
-            "alone into its file or variable"
-        )
+    _, *others = passwords = passwords_in(password)
+    if flaw := next(filter(None, map(_flaw_of, passwords)), ""):
+        raise ConfigError(f"the password{f' in {file}' if file else ''} {flaw}")
 
     warnings = []
-    if comments and len(main.split()) > 1:  # One word such as "#x7Tq" is an ordinary password.
-        warnings.append(
-            "the password has a line that looks like a comment, but counts as part of it; put the "
-            "password alone into its file or variable"
-        )
-    elif len(lines) > 1:
-        warnings.append(
-            f"the password has {len(lines)} lines, which clients must send together; to accept a "
-            "second password, begin its line with `also `"
-        )
     if others:
         warnings.append(
             f"{1 + len(others)} passwords are valid; keep only one unless you are changing it"
@@ -98,8 +89,22 @@ def check_password(password: str) -> list[str]:
     return warnings
 
 
+def _flaw_of(password: str) -> str:
+    lines = lines_of(password)
+    # We cannot skip a comment, because clients that read the same file send all of it.
+    if any(map(is_comment if len(lines) > 1 else is_surely_comment, lines)):
+        return "has a comment, which would count as part of it; leave only the password there"
+    if len(lines) > 1 and not WRAPPED.fullmatch("\n".join(lines)):
+        return "has several lines; to accept a second password, begin its line with `also `"
+    if APPENDED.search(password):
+        return "has `also` appended to it; put that on a line of its own"
+    if is_placeholder(password):
+        return f"is empty quotes or {UNEXPANDED}; write the password itself"
+    return ""
+
+
 def check_successor(old: str, new: str) -> None:
-    """Raise ConfigError if a password file was changed in a way that would lock all clients out."""
+    """Raise ConfigError if `new` is refused, or is a half-finished edit of the password `old`."""
     check_password(new)
     before, after = passwords_in(old), passwords_in(new)
     dropped = set(before) - set(after)
@@ -108,8 +113,6 @@ def check_successor(old: str, new: str) -> None:
             raise ConfigError("a line was added to it; begin a second password with `also `")
         if any(re.match(rf"{re.escape(whole)}[ \t]*also[ \t]", password) for whole in dropped):
             raise ConfigError("`also` was appended to the password; put it on a line of its own")
-        if is_comment(password) and len(lines_of(password)) == 1 < len(password.split()):
-            raise ConfigError("its file has only a comment")
         if any(whole.startswith(password) for whole in dropped):
             raise ConfigError(
                 "its file is incomplete: it ends in the middle of a password. If that is the new "

@@ -58,16 +58,21 @@ class Contexts:
         flaws[TRUST] = "" if flaws[DATES] else self._distrust()
         self.flaws = {kind: text for kind, text in flaws.items() if text}
 
+    def check(self) -> None:
+        """Raise ConfigError for flawed files. A start, a reload and `--check` all ask this."""
+        for kind, text in self.flaws.items():
+            if kind != TRUST:  # the clients' authority need not have signed for this node
+                raise ConfigError(text)
+
     def check_successor(self, new: Contexts) -> None:
         """Raise ConfigError if `new` would turn away peers that these contexts serve."""
         if new._files != self._files:
             return  # chosen with CONFIG SET, which has checked them
-        has_lapsed = DATES in self.flaws or self.expires < time.time()
-        for kind, text in new.flaws.items():
-            if kind == DATES or not (has_lapsed or kind in self.flaws):
-                raise ConfigError(text)
-        if has_lapsed or TRUST in self.flaws or self._authority is None:
+        new.check()
+        if self.expires < time.time() or self.flaws or self._authority is None:
             return
+        if TRUST in new.flaws:
+            raise ConfigError(new.flaws[TRUST])
         if _rejection(new.server, self.client) and _rejection(self.server, new.client):
             raise ConfigError(
                 f"{self._cert.name} and {self._authority.name} both belong to another authority, "
@@ -178,6 +183,11 @@ class NodeContexts(Contexts):
         # secret, nothing but the certificate's purpose keeps those servers out.
         if self.is_server_only or settings.has_secret:
             self.server.verify_mode = ssl.CERT_OPTIONAL
+
+    def check(self) -> None:
+        super().check()
+        if TRUST in self.flaws:
+            raise ConfigError(self.flaws[TRUST])
 
     def check_successor(self, new: Contexts) -> None:
         super().check_successor(new)

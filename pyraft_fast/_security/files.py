@@ -2,21 +2,20 @@
 
 from pyraft_fast._config.passwords import check_password
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._security.certificates import DATES, TRUST, Contexts, NodeContexts
+from pyraft_fast._security.certificates import Contexts, NodeContexts
 from pyraft_fast._security.secrets import check_secret
-from pyraft_fast.errors import ConfigError
 
 
 def check_files(settings: Settings) -> list[str]:
     """Return the warnings for a node that starts. Raises ConfigError for unusable files."""
     warnings = []
     if settings.password is not None:
-        warnings += check_password(settings.password)
+        warnings += check_password(settings.password, settings.password_file)
     if settings.has_secret:
         warnings += check_secret(settings.cluster_secret, settings.cluster_secret_file)
     if settings.tls_cluster:
         contexts = NodeContexts(settings)
-        warnings += contexts.flaws.values()
+        contexts.check()
         if contexts.is_server_only and not settings.has_secret:
             warnings.append(
                 f"{settings.tls_cert_file} is for servers only, so any server with a certificate "
@@ -24,13 +23,12 @@ def check_files(settings: Settings) -> list[str]:
                 "--cluster-secret-file"
             )
     elif settings.tls_port:
-        # Here the authority is the one of the clients, and need not have signed for this node.
-        warnings += [text for kind, text in Contexts(settings).flaws.items() if kind != TRUST]
+        Contexts(settings).check()
     return warnings
 
 
 def check_change(wanted: Settings) -> None:
     """Raise ConfigError unless a running node can switch to these TLS settings."""
     wanted.check_security()
-    if wanted.tls_port and (flaw := Contexts(wanted).flaws.get(DATES)):
-        raise ConfigError(flaw)
+    if wanted.tls_port:
+        Contexts(wanted).check()

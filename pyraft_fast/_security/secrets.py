@@ -7,7 +7,7 @@ A secret may have several lines. A node uses the first and accepts all of them, 
 operator rotate the secret while any two nodes always have one line in common.
 
 Comment lines are skipped, since anybody could guess "# Ansible managed". A generated secret may
-begin with "#" too, so a line that stands alone is always taken as the secret.
+begin with "#" too, so a single word that stands alone is taken as the secret.
 """
 
 import hmac
@@ -15,8 +15,16 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from pyraft_fast._config.passwords import SAVE_AS_UTF8, check_text, is_comment, lines_of, read_text
+from pyraft_fast._config.passwords import (
+    SAVE_AS_UTF8,
+    check_text,
+    is_comment,
+    is_surely_comment,
+    lines_of,
+    read_text,
+)
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._config.templates import UNEXPANDED, is_placeholder
 from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast.errors import ConfigError
 
@@ -41,8 +49,6 @@ def watch_secret(what: str, settings: Settings, warn: Callable[[str], None]) -> 
 def _check_successor(old: Secret, new: Secret) -> None:
     """Raise ConfigError if `new` looks like a half-written copy of the secret."""
     for key in set(new) - set(old):
-        if _looks_like_comment(key):
-            raise ConfigError("its file has only a comment; a new secret must not begin like one")
         if any(dropped.startswith(key) for dropped in set(old) - set(new)):
             raise ConfigError("its file is incomplete: it ends in the middle of a secret")
 
@@ -53,7 +59,10 @@ def read_secret(text: str | None, file: str | None) -> Secret:
         text = read_text(file, remedy=f"{SAVE_AS_UTF8}, or make a secret with: {RECIPE}")
     where = "the cluster secret" if file is None else file
     lines = lines_of(check_text(text or "", where))
-    found = [line.encode() for line in lines if len(lines) == 1 or not is_comment(line)]
+    if any(map(is_placeholder, lines)):
+        raise ConfigError(f"{where} is empty quotes or {UNEXPANDED}; make a secret with: {RECIPE}")
+    is_skipped = is_comment if len(lines) > 1 else is_surely_comment
+    found = [line.encode() for line in lines if not is_skipped(line)]
     if not found:
         problem = "has only comments" if lines else "is empty"
         raise ConfigError(f"{where} {problem}; make a secret with: {RECIPE}")
@@ -70,21 +79,12 @@ def read_secret(text: str | None, file: str | None) -> Secret:
 def check_secret(text: str | None, file: str | None) -> list[str]:
     """Return the warnings about the secret that `read_secret` finds. Raises ConfigError."""
     keys, where = read_secret(text, file), file or "the cluster secret"
-    if _looks_like_comment(keys[0]):
-        return [
-            f"the only line of {where} looks like a comment, but is used as the secret. If it "
-            f"could be guessed, replace it on all nodes at once; make a secret with: {RECIPE}"
-        ]
     if len(keys) > 1:  # This also catches a heading in a form that we do not know.
         return [
             f"{where} has {len(keys)} secrets, one on each line, and any of them lets a node in; "
             "keep only one unless you are rotating it"
         ]
     return []
-
-
-def _looks_like_comment(key: bytes) -> bool:
-    return is_comment(key.decode())
 
 
 def code_of(key: bytes, side: str, nonces: Sequence[bytes], *fields: object) -> bytes:

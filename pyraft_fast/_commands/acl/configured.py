@@ -8,6 +8,7 @@ from pyraft_fast._commands.acl.user import NO_NAME, Knows, User, hash_of, knows_
 from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._config.syntax import Directive, read_acl_file
+from pyraft_fast._config.templates import UNEXPANDED, is_placeholder
 from pyraft_fast.errors import CommandError
 
 ALL_DATABASES: Final = "alldbs"  # Valkey writes it for every user; here it always holds
@@ -57,6 +58,8 @@ def _user_of(line: Directive, knows: Knows, initial: Sequence[str]) -> User:
     for number, rule in enumerate(rules, 1):
         if rule == "#":
             raise line.error("put comments on lines of their own")
+        if rule.startswith(">") and is_placeholder(rule[1:]):
+            raise line.error(f"rule {number} has empty quotes or {UNEXPANDED}; write the password")
         if wrong := user.attempt(rule, knows):
             # A password that has lost its > looks like any other mistake.
             shown = f" ({rule:.100})" if rule[0] in "+-" else ""

@@ -171,6 +171,7 @@ def test_the_address_follows_from_bind_and_port(
         ("client-auth-token sesame", "unknown directive client-auth-token"),
         ("password sesame", "unknown directive"),
         ('rename-comand FLUSHALL ""', "did you mean `rename-command VALUE`?"),
+        ("user shop on >${SHOP_PASSWORD}", "line 1: rule 2 has empty quotes or a placeholder"),
         ("user shop on sesame", "line 1: rule 2 is wrong"),
         (f"{TLS}tls-port 6390\ntls-ciphersuites TLS_AES_256_GCM_SHA384", "not safe to ignore"),
         ("bind 127.0.0.1\nuser default off\nmembers 127.0.0.1:5020", "cluster-secret-file"),

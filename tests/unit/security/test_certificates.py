@@ -94,7 +94,7 @@ def test_an_encrypted_key_needs_its_password(authority: Authority) -> None:
         ({}, "is not trusted by"),
     ],
 )
-def test_a_worse_certificate_is_refused_later_and_a_warning_at_the_start(
+def test_a_worse_certificate_is_refused_later_and_at_the_start(
     authority: Authority, kind: type[Contexts], how: dict[str, Any], said: str
 ) -> None:
     good = kind(settings(authority))
@@ -103,8 +103,8 @@ def test_a_worse_certificate_is_refused_later_and_a_warning_at_the_start(
     with pytest.raises(ConfigError, match=said):
         good.check_successor(bad)
     bad.check_successor(good)
-    (warning,) = check_files(settings(authority))
-    assert said in warning
+    with pytest.raises(ConfigError, match=said):
+        check_files(settings(authority))
 
 
 def test_a_renewal_for_servers_only_needs_a_secret(authority: Authority) -> None:

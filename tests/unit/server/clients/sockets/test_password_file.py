@@ -57,8 +57,9 @@ def test_a_client_that_sends_both_lines_gets_in_throughout(node: FakeNode, file:
 
 
 def test_the_lines_of_a_wrapped_password_are_no_passwords(node: FakeNode, file: Path) -> None:
-    edit(node, file, "bG9uZw\nAA==\n")
-    assert accepted(node, "bG9uZw", "AA==", r"bG9uZw\nAA==") == [r"bG9uZw\nAA=="]
+    line = "bG9uZw+/" * 8
+    edit(node, file, f"{line}\nAA==\n")
+    assert accepted(node, line, "AA==", rf"{line}\nAA==") == [rf"{line}\nAA=="]
 
 
 @pytest.mark.parametrize(
@@ -66,7 +67,7 @@ def test_the_lines_of_a_wrapped_password_are_no_passwords(node: FakeNode, file: 
     [
         ("", "holds no password"),
         ("spr", "incomplete"),
-        ("# Ansible managed\n", "only a comment"),
+        ("# Ansible managed\n", "has a comment"),
         ("spring\nsummer\n", "with `also `"),
         ("springalso summer\n", "a line of its own"),
     ],
