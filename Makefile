@@ -107,7 +107,7 @@ sanitize:
 ## The suites of RQ and django-redis, job workers, rate limiters and locks, on nodes and on Valkey.
 LIBRARIES = $(VENV)/libraries
 test-libraries: $(VENV)/.ready-test $(LIBRARIES)/.ready
-	PYRAFT_FAST_LIBRARIES=$(LIBRARIES) $(PYTEST) -s tests/libraries/test_*.py $(ARGS)
+	PYRAFT_FAST_TEST_LIBRARIES=$(LIBRARIES) $(PYTEST) -s tests/libraries/test_*.py $(ARGS)
 
 $(LIBRARIES)/.ready: tools/libraries.sh | $(VENV)/.ready-test
 	tools/libraries.sh $(BIN)/python $(LIBRARIES)
@@ -156,7 +156,7 @@ bench: $(VENV)/.ready-run
 ## Kill -9 rounds, the long form of the test: make crash ROUNDS=200
 ROUNDS ?= 200
 crash: $(VENV)/.ready-test
-	PYRAFT_FAST_CRASH_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest -s tests/e2e/test_crash_rounds.py $(ARGS)
+	PYRAFT_FAST_TEST_CRASH_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest -s tests/e2e/test_crash_rounds.py $(ARGS)
 
 ## Faults of every kind on real nodes for SECONDS: make hunt SECONDS=600 ARGS="--seed 7"
 SECONDS ?= 600

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 lazy import logging
 
 from pyraft_fast._base.refusals import NodePortInUse
+from pyraft_fast._config import origins
 from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
 lazy from pyraft_fast._config.address import may_hold_password
 lazy from pyraft_fast._config.flags import (
@@ -26,6 +27,7 @@ lazy from pyraft_fast._config.flags import (
     join_lists,
     suggestion,
 )
+lazy from pyraft_fast._node.arguments import own_arguments
 lazy from pyraft_fast._node.command_line import parse_default_args
 lazy from pyraft_fast._server.groups.launcher import launch
 lazy from pyraft_fast._server.process import log_output, standalone
@@ -122,16 +124,19 @@ def run_node(argv: Sequence[str]) -> int:
     # Likewise, -a and -i in its default command would override the user's environment variables.
     parser.add_argument("--default-address", dest="raft_default_address", help=argparse.SUPPRESS)
     parser.add_argument("--default-id", dest="raft_default_id", help=argparse.SUPPRESS)
-    args = parse_default_args(parser, join_lists(_flag_file(argv)))
+    parsed = parse_default_args(parser, join_lists(_flag_file(argv)))
+    args = own_arguments(parsed)
     if args.raft_check:
-        settings, warnings = args.raft_checked
-        sys.stdout.writelines(f"{line}\n" for line in report(settings, warnings, args.logfile))
+        settings, warnings, variables = args.raft_checked
+        said = report(settings, warnings, args.logfile, args.load)
+        said[:0] = [f"variables: {', '.join(variables)}"] if variables else []
+        sys.stdout.writelines(f"{line}\n" for line in said)
         return 0
     if args.raft_config and args.logfile:  # logrotate may send it, and Redis ignores it
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    if args.raft_group_count > 1 and args.raft_group_number is None:
+    if args.group_count > 1 and args.group_number is None:
         return launch(argv, args)
-    node = node_of(args)
+    node = node_of(parsed)
     gc.freeze()  # startup objects live forever, and commands create no cycles
     try:
         return node.run()
@@ -222,11 +227,13 @@ def _is_configuration(word: str) -> bool:
 def main(argv: Sequence[str] | None = None) -> int:
     """Entry point of the console script; returns the exit status."""
     words = list(sys.argv[1:] if argv is None else argv)
+    taken: dict[str, str] = {}
     try:
         if words[:1] == ["help"]:
             words = [*words[1:2], "--help"]
         if words and words[0] in COMMANDS:
-            return COMMANDS[words[0]](words[1:])
+            with origins.collected() as taken:
+                return COMMANDS[words[0]](words[1:])
         if words and not words[0].startswith("-") and not _is_configuration(words[0]):
             raise _no_command(words[0])
         if argv is None:  # the process is ours
@@ -234,7 +241,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return run_node(words)
     except RaftException as error:
         if sys.stderr is not None:  # it may be closed
-            sys.stderr.write(f"pyraft-fast: {error}\n")
+            sys.stderr.write(f"pyraft-fast: {error}{origins.explanation(taken)}\n")
         return 2 if isinstance(error, ConfigError) else 1
     except BrokenPipeError:
         return 1

@@ -27,6 +27,7 @@ from pyraft_fast._commands.noop import idle
 from pyraft_fast._commands.versions import version
 from pyraft_fast._config.flags import NodeParser
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._node.arguments import own_arguments
 from pyraft_fast._node.command_line import (
     flags_in,
     is_described,
@@ -154,11 +155,12 @@ def node_of(
         **settings_of(args),
     )
     node.args = args
-    node.settings.config_file = os.path.abspath(args.raft_config) if args.raft_config else ""
-    node.settings.redis_files = getattr(args, "raft_redis_files", {})
-    if args.load:
-        node.load(args.load)
-        if node.settings.load and _is_own_snapshot(args.load, node.settings):
+    own = own_arguments(args)
+    node.settings.config_file = os.path.abspath(own.raft_config) if own.raft_config else ""
+    node.settings.redis_files = getattr(own, "raft_redis_files", {})
+    if own.load:
+        node.load(own.load)
+        if node.settings.load and _is_own_snapshot(own.load, node.settings):
             with locked_if_free(node.settings.folder, node.settings.nid) as is_locked:
                 if is_locked:
                     forget_log(node.settings.folder, node.settings.nid)

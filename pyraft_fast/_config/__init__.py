@@ -8,6 +8,7 @@ must mean the same in all four, so each is declared once, with the rule that che
     address.py     addresses, node ids (`nid`) and member lists (`ensemble`)
     passwords.py   passwords in files and environment variables
     templates.py   values that still have their quotes, or a placeholder like ${NAME}
+    origins.py     remembers which values a tool has taken from the environment
     syntax.py      splits a file like redis.conf into *directives*, one for each line
     files/         turns directives into settings, and finds a node's id in its folder
 

@@ -7,7 +7,6 @@ commands. `NodeParser` adds a short `--help`. The flags themselves are declared 
 
 import argparse
 import difflib
-import os
 import re
 import sys
 import textwrap
@@ -161,9 +160,3 @@ def tool_parser(name: str, description: str, epilog: str, usage: str | None = No
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-
-
-def default_to_node(parser: argparse.ArgumentParser) -> None:
-    """Let `--dir` and `-i` default to the variables from which the node takes them."""
-    folder, nid = (os.environ.get(f"PYRAFT_FAST_{name}", "").strip() for name in ("DIR", "NODE_ID"))
-    parser.set_defaults(folder=folder or ".", nid=nid or None)

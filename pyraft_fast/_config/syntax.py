@@ -100,6 +100,11 @@ def read_directives(file: str) -> list[Directive]:
     return found
 
 
+def directives_in(source: str, text: str) -> list[Directive]:
+    """Return the directives in a text, which errors call `source`. Raises ConfigError."""
+    return list(_parse(source, text, _split))
+
+
 def read_acl_file(file: str) -> list[Directive]:
     """Return the lines of an ACL file, in which quotes mean nothing. Raises ConfigError."""
     return list(_parse(file, read_text(file, USERS_CHARS_MAX), _split_plainly))

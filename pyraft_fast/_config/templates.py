@@ -53,4 +53,4 @@ def _remains(text: str) -> str:
     """Tell of a folder with this very name. Without its files, a corrected node would be empty."""
     if not os.path.isdir(text):
         return ""
-    return f". An earlier start has made the folder {os.path.abspath(text)}, so move its data there"
+    return f". An earlier start has made the folder {os.path.abspath(text)}; move its data first"

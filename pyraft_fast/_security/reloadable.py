@@ -57,6 +57,11 @@ class Reloadable[T]:
                 self._reload()
         return self._value
 
+    @property
+    def refused(self) -> str:
+        """The name of the value if its files were refused at the last look, or else ""."""
+        return self._what if self._problem else ""
+
     def info(self) -> dict[str, object]:
         """For monitoring: how often the value changed, and why the current files are refused."""
         self.get()

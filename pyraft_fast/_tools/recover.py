@@ -17,7 +17,8 @@ from typing import Final, TextIO
 from pyraft_fast._base.cluster_ids import recovered_cluster_id
 from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._config.address import check_nid, parse_address
-from pyraft_fast._config.flags import default_to_node, tool_parser
+from pyraft_fast._config.files.described import default_to_node
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.rescue import Survivor
 from pyraft_fast._output.confirmation import confirm
@@ -52,6 +53,7 @@ def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int
     invalid flags.
     """
     args = _parser().parse_args(argv)
+    default_to_node(args)
     addr = str(parse_address(args.addr)) if args.addr else ""
     nid = _which_node(args.folder, args.nid)
     folders = {number: folder_of(args.folder, number) for number in range(1, GROUPS_MAX)}
@@ -127,7 +129,6 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--dry-run", action="store_true", help="only report what would be done")
     parser.add_argument("--yes", action="store_true", help="do it without asking")
-    default_to_node(parser)
     return parser
 
 

@@ -12,8 +12,10 @@ from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
+    DEFAULT_HELP,
     add_client_flags,
     client_options,
+    default_address,
     explained,
     with_hosts,
 )
@@ -41,9 +43,10 @@ cluster did not answer; 2 invalid flags, or a program that does not start.
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Carry out the command; returns the exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
+    address = args.address or default_address()
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-versions-") as folder:
         path = os.path.join(folder, "backup")
-        client = Client(args.address, **client_options(args))
+        client = Client(address, **client_options(address, args))
         with explained(), ProgressLine(sys.stderr) as progress, client:
             report = client.command("RAFT.VERSIONS")
             if args.program is not None:
@@ -60,7 +63,8 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 def _parser() -> argparse.ArgumentParser:
     parser = tool_parser("versions", DESCRIPTION, EPILOG)
-    parser.add_argument("address", type=with_hosts, metavar="ADDRESS", help=ADDRESS_HELP)
+    where = f"{ADDRESS_HELP} {DEFAULT_HELP}"
+    parser.add_argument("address", nargs="?", type=with_hosts, metavar="ADDRESS", help=where)
     parser.add_argument(
         "--program",
         metavar="FILE",

@@ -17,8 +17,8 @@ from tests.e2e.cluster import Cluster, Node, eventually, moment
 from tests.e2e.history import PAUSE_SECONDS
 from tests.support.samples import THINK_SECONDS
 
-ROUNDS = int(os.environ.get("PYRAFT_FAST_CRASH_ROUNDS", "4"))
-SEED = int(os.environ.get("PYRAFT_FAST_CRASH_SEED", "20261123"))
+ROUNDS = int(os.environ.get("PYRAFT_FAST_TEST_CRASH_ROUNDS", "4"))
+SEED = int(os.environ.get("PYRAFT_FAST_TEST_CRASH_SEED", "20261123"))
 WRITERS = 6
 WRITES_BEFORE_KILL = 150
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import redis
 
+from pyraft_fast import cli
 from pyraft_fast.client import AsyncClient, Client
 from tests.e2e.cluster import PATIENT, Cluster, Node, connect, eventually, free_port
 from tests.support.certificates import Authority
@@ -264,6 +265,25 @@ def test_a_node_can_serve_tls_clients_only(node: Node, tmp_path: Path) -> None:
     with Client(f"rediss://127.0.0.1:{node.port}", tls=str(authority.file)) as own:
         assert own.command("PING") == "PONG"
     assert node.stop() == 0
+
+
+def test_tools_reach_a_secured_node_through_its_variables(
+    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.sign("node")
+    variables = {
+        "ADDRESS": node.addr, "REQUIREPASS": "sesame", "CLUSTER_SECRET": SECRET,
+        "TLS_PORT": node.port, "TLS_CERT_FILE": cert, "TLS_KEY_FILE": key,
+        "TLS_CA_CERT_FILE": authority.file,
+    }  # fmt: skip
+    for name, value in variables.items():
+        monkeypatch.setenv(f"PYRAFT_FAST_{name}", str(value))
+    node.start()
+    eventually(lambda: cli.main(["status"]) == 0, what=node.text)
+    assert cli.main(["versions"]) == 0
+    assert cli.main(["backup", str(node.port), str(tmp_path / "backup")]) == 0
+    assert "settings from the environment: PYRAFT_FAST_CLUSTER_SECRET, " in node.text()
 
 
 def test_unusable_secrets_and_certificates_are_named_at_the_start(

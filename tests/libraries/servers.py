@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, connect, eventually, free_port
 
 HERE = Path(__file__).parent
-INSTALLED = Path(os.environ["PYRAFT_FAST_LIBRARIES"]).absolute()
+INSTALLED = Path(os.environ["PYRAFT_FAST_TEST_LIBRARIES"]).absolute()
 PYTHON = str(INSTALLED / "python/bin/python")
 
 

@@ -65,15 +65,16 @@ LAYERS: dict[str, set[str]] = {
     "_tools.console": {"_commands", "_config", "_ipc", "_server.groups", "_tools.data", "client"}
     | {"_consensus", "_calling.snapshots", "_storage", "machines"},
     "_tools.data": SERVER
-    | {"_calling.snapshots", "machines"}
+    | {"_calling.snapshots", "_config.files", "machines"}
     | {"_server", "_server.groups", "_server.zookeeper", "_tools.replay", "client", "worker"},
-    "_tools.recover": {"_config", "_consensus", "_server.groups", "_storage"},
+    "_tools.recover": {"_config", "_config.files", "_consensus", "_server.groups", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"}
     | {"_config.files"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},
     "cli": {"_config", "_node.command_line", "_server", "_server.groups", "_storage", "raft"}
+    | {"_node"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},
     "__main__": {"cli"},

@@ -32,7 +32,9 @@ from tests.sim.machine import Machine
 from tests.sim.run import Simulation
 from tests.sim.shape import Options, Shape
 
-SEED: Final = "PYRAFT_FAST_SCENARIO_SEED"  # decides delays and election timeouts; the default is 1
+SEED: Final = (
+    "PYRAFT_FAST_TEST_SCENARIO_SEED"  # decides delays and election timeouts; the default is 1
+)
 WAIT_SECONDS: Final = 10.0
 STEP_SECONDS: Final = 0.001  # `run_until` notices within this time that its condition holds
 POLL_SECONDS: Final = 0.02  # the same for a condition that sends commands

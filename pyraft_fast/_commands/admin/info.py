@@ -23,6 +23,7 @@ are:
 - Lists of ids: voters, learners (all non-voters), observers (learners that are never promoted).
 - other_clusters: the addresses of nodes that list this one or are listed by it, but are no members.
 - ids_claimed: the members whose id a second node has claimed lately, as text.
+- files_refused: the password, secret or certificates that could not be reloaded, as text.
 - members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag (once known),
   state, inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
 - Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
@@ -106,6 +107,7 @@ _RAFT_LINES: Final = {
     "reads_local": "reads_local",
     "other_clusters": "other_clusters",
     "ids_claimed": "ids_claimed",
+    "files_refused": "files_refused",
     "transfers": "transfers",
     "pending_batches": "pending_batches",
     "consensus_pid": "consensus_pid",

@@ -4,6 +4,8 @@ People who move from Redis bring their redis.conf, in which each line is a *dire
 `maxmemory 2gb`. That file should work as it is, although many of its lines mean nothing here.
 
     directives.py   turns directives into values for `Settings`, and checks the result
+    environment.py  does the same for environment variables
+    described.py    tells the tools which node those variables describe
     redis_only.py   lists the directives that we lack, and says which are safe to ignore
     identity.py     finds the id of the node whose data are in a folder
 

@@ -13,7 +13,7 @@ import difflib
 import os
 import re
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -32,6 +32,7 @@ from pyraft_fast._config.address import (
 from pyraft_fast._config.files import redis_only
 from pyraft_fast._config.settings import SETTINGS, Settings, number, one_of
 from pyraft_fast._config.syntax import Directive, last_dir, read_directives
+from pyraft_fast._config.templates import check_expanded
 from pyraft_fast._config.urls import REDIS_PORT
 from pyraft_fast._storage import names
 from pyraft_fast.errors import ConfigError
@@ -57,8 +58,12 @@ ADDING: Final = ("ensemble", "output_limits")
 RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")
 # An unknown directive with one of these in its name may be meant to keep somebody out.
 PROTECTIVE: Final = re.compile("acl|allow|auth|bind|deny|disable|pass|protect|secret|ssl|tls|user")
-# Two ways to give one thing. A flag for either overrides both directives.
-PAIRS: Final = (("password", "password_file"), ("tls_key_file_pass", "tls_key_pass_file"))
+# Two ways to give one thing. A flag or a variable for either overrides both.
+PAIRS: Final = (
+    {"password", "password_file"},
+    {"tls_key_file_pass", "tls_key_pass_file"},
+    {"cluster_secret", "cluster_secret_file"},
+)
 REDIS_FILES: Final = AOF_FILES | RDB_FILES  # in the order in which Redis looks for its data
 CHANNELS: Final = ("allchannels", "resetchannels")
 STANDARD_OUTPUT: Final = ("", "stdout", "/dev/stdout", "/dev/stderr")
@@ -91,7 +96,7 @@ def read_configuration(
 ) -> Configuration:
     """Read a file. The values leave out those that `flags` override. Raises ConfigError.
 
-    `flags` has the values from the command line, by their names in `Settings`.
+    `flags` has the values from the command line and the environment, by their names in `Settings`.
     `default_folder` is the volume of the container image, if the node runs in that.
     """
     found = Configuration(file)
@@ -123,7 +128,7 @@ def read_configuration(
         found.others.append(found.lines["fsync"])
 
     values.setdefault("protected", True)
-    found.overridden = _take_overridden(values, flags)
+    found.overridden = {name: values.pop(name) for name in overridden_by(flags) & values.keys()}
     _choose_address(found, flags)
     _warn_of_ignored(found)
     return found
@@ -140,8 +145,7 @@ def _add_directive(found: Configuration, directive: Directive, folder: str) -> N
         values[name] = _read(directive, name, folder)
         found.lines[name] = directive
     elif directive.name in RESTRICTIONS:
-        if directive.name == "acl-pubsub-default" and directive.value() not in CHANNELS:
-            raise directive.error(f"acl-pubsub-default is {' or '.join(CHANNELS)}")
+        check_restriction(directive)
         values.setdefault("restrictions", []).append(directive)
     elif _is_known(directive):
         found.others.append(directive)
@@ -150,6 +154,17 @@ def _add_directive(found: Configuration, directive: Directive, folder: str) -> N
             f"line {directive.line}: {directive.name} is unknown, and is ignored; it may "
             "belong to a newer release of Redis or Valkey"
         )
+
+
+def check_restriction(line: Directive) -> None:
+    """Raise ConfigError for the mistakes in one of `RESTRICTIONS` that show without a node."""
+    if line.name == "acl-pubsub-default" and line.value() not in CHANNELS:
+        raise line.error(f"acl-pubsub-default is {' or '.join(CHANNELS)}")
+    try:
+        for word in line.words:
+            check_expanded(word.removeprefix(">"))
+    except ConfigError as error:
+        raise line.error(f"{line.name}: {error}") from None
 
 
 def _wants_peer_tls(directives: list[Directive]) -> bool:
@@ -161,12 +176,10 @@ def _wants_peer_tls(directives: list[Directive]) -> bool:
     return any(_read(line, "tls_cluster", folder="") for line in last_lines.values())
 
 
-def _take_overridden(values: dict[str, Any], flags: Mapping[str, Any]) -> dict[str, Any]:
-    overridden = set(flags)
-    for pair in PAIRS:
-        if not overridden.isdisjoint(pair):
-            overridden.update(pair)
-    return {name: values.pop(name) for name in overridden if name in values}
+def overridden_by(given: Iterable[str]) -> set[str]:
+    """The settings that a weaker source cannot give, once a stronger one has `given` these."""
+    found = set(given)
+    return found.union(*(pair for pair in PAIRS if pair & found))
 
 
 def _choose_volume(found: Configuration, default: str) -> str:
@@ -257,6 +270,7 @@ def _read(directive: Directive, name: str, folder: str) -> Any:
         text = text and directive.locate(text, folder)
 
     try:
+        check_expanded(text)
         return read_value(name, text)
     except ConfigError as error:
         raise directive.error(f"{directive.name}: {error}") from None
@@ -379,6 +393,11 @@ def check_folder(found: Configuration, settings: Settings) -> None:
             f"the node's data are in {beside}, but from this working directory its folder is "
             f"{settings.folder}; give `dir` in {found.file} an absolute path"
         )
+
+
+def has_data(folder: str, nid: str) -> bool:
+    """Whether a node has a Raft log in this folder."""
+    return nid in _nids_in(folder)
 
 
 def _nids_in(folder: str) -> list[str]:

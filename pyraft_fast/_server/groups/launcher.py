@@ -17,7 +17,6 @@ from typing import Final
 
 from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._config.address import listed_members
-from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.platform import signal_when_orphaned, take_signal
 from pyraft_fast._server.groups.siblings import PORT_STEP, VARIABLE, shifted
@@ -33,7 +32,6 @@ logger = get_logger(__name__)
 PAUSE_SECONDS_MAX: Final = 30.0  # before a node that has failed starts again
 SIGNAL_SECONDS: Final = 0.5  # before we see a signal that went to another thread
 RESTORE_POLL_SECONDS: Final = 0.1
-PER_GROUP: Final = ("group_number", "group_seeds", "folder", "bind", "tls_port", "http")
 
 
 def folder_of(folder: str, number: int) -> str:
@@ -59,9 +57,9 @@ def _is_restoring(folder: str, nid: str) -> bool:
 
 def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
     """Raise RaftException if the groups cannot be started like this."""
-    for name in PER_GROUP:
-        if name in args.left_out:
-            raise ConfigError(f"--groups needs {SETTINGS[name].flag}; rename the program's flag")
+    for word in flags_of(args, 1):
+        if (flag := word.partition("=")[0]) in args.raft_taken:
+            raise ConfigError(f"--groups needs {flag}; rename the program's flag")
     if any(word.rpartition("=")[2].startswith(("/dev/fd/", "/dev/stdin")) for word in argv):
         raise ConfigError("several groups cannot read one pipe; use a file or the environment")
     found = [
@@ -76,7 +74,7 @@ def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
             "start with --group 0 in place of --groups until this node is ready, then as usual. To "
             "start over without the data, move all group folders away"
         )
-    if left_out := [number for number in found if number >= args.raft_group_count]:
+    if left_out := [number for number in found if number >= args.group_count]:
         logger.warning("the groups %s have files here, but --groups leaves them out", left_out)
 
 
@@ -107,7 +105,7 @@ def launch(argv: Sequence[str], args: argparse.Namespace) -> int:
     _check(argv, args)
     is_own = sys.argv[1:] == list(argv)  # then the same command line finds the same modules
     program = [sys.executable, *(sys.orig_argv[1:] if is_own else ["-m", "pyraft_fast", *argv])]
-    commands = [[*program, *flags_of(args, number)] for number in range(args.raft_group_count)]
+    commands = [[*program, *flags_of(args, number)] for number in range(args.group_count)]
 
     awaited = {signal.SIGCHLD, signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
     if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # under nohup

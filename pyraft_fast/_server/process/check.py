@@ -12,6 +12,7 @@ from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import exposure
+from pyraft_fast._server.process.restore import check_backup
 from pyraft_fast._server.process.startup import config_warnings
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ConfigError, printable
@@ -20,12 +21,16 @@ from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker
 
 
-def report(settings: Settings, warnings: list[str], logfile: str | None) -> list[str]:
+def report(
+    settings: Settings, warnings: list[str], logfile: str | None, backup: str | None
+) -> list[str]:
     """Return the lines to print, or raise RaftException if the node could not start.
 
     `warnings` are those from reading the configuration file, and are printed first.
     """
     _check_writable(Path(settings.folder), logfile)
+    if backup:
+        check_backup(backup, settings)
 
     # Load the password and the configured users into a throwaway store. `restrict` checks their ACL
     # rules against the built-in commands.

@@ -100,6 +100,11 @@ def _statistics(service: NodeService) -> dict[str, object]:
     }
 
 
+def _files_refused(service: NodeService) -> list[str]:
+    names = [one["name"] for one in service.status.get("credentials", []) if one["problem"]]
+    return names + (service.ports.refused() if service.ports else [])
+
+
 def _writes_refused(service: NodeService) -> str:
     """Return why this node refuses writes although it may serve reads, or "" if it does not."""
     gate, fill = service.front.gate, service.replica.memory.limit.fill
@@ -213,6 +218,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         links_unproven=status.get("links_unproven", []),  # nodes let in unauthenticated
         other_clusters=", ".join(status.get("other_clusters", [])),
         ids_claimed="; ".join(status.get("ids_claimed", [])),  # ids that two nodes use
+        files_refused=", ".join(_files_refused(service)),
         consensus_pid=consensus.pid if consensus is not None else 0,
         consensus_restarts=service.link.restarts.total,
         **{f"reads_{level}": count for level, count in replica.paths.read_queue.reads.items()},

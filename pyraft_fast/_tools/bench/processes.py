@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import psutil
 
-from pyraft_fast._config.files.environment import SECRETS, VARIABLES
+from pyraft_fast._config.files.environment import meant_for_a_node
 from pyraft_fast._tools.bench.protocols import LOOPBACK, TIMEOUT_SECONDS
 
 TAIL_CHARACTERS: Final = 300
@@ -34,7 +34,9 @@ class Process:
         folder.mkdir(parents=True, exist_ok=True)
         self._output = folder / "output.txt"
         # On a node's host, our variables would lead these servers into its cluster.
-        inherited = {name: os.environ[name] for name in os.environ.keys() - {*VARIABLES, *SECRETS}}
+        inherited = {
+            name: os.environ[name] for name in os.environ.keys() - meant_for_a_node(os.environ)
+        }
         with self._output.open("ab") as output:
             self._popen = subprocess.Popen(
                 line,

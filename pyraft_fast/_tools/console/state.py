@@ -13,7 +13,7 @@ import msgspec
 from pyraft_fast._calling.snapshots import read_stores, spooled
 from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._output.progress import ProgressLine
-from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, DEFAULT_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
 from pyraft_fast.client._backups import download
 from pyraft_fast.errors import RaftException
@@ -87,7 +87,7 @@ def _parser() -> FlagParser:
     parser.add_argument("machine", metavar="MACHINE", help="the machine's name")
     parser.add_argument("field", nargs="?", metavar="FIELD", help="one of its fields")
     parser.add_argument("key", nargs="?", metavar="KEY", help="a key, if the field is a dict")
-    where = f"{ADDRESS_HELP} (default: the nodes of `pyraft-fast dev`)"
+    where = f"{ADDRESS_HELP} {DEFAULT_HELP}"
     parser.add_argument("-a", dest="address", metavar="ADDRESS", help=where)
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)

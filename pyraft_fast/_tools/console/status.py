@@ -14,7 +14,7 @@ from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.console.reach import describe_reach, longest_reach
-from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, DEFAULT_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, WrongPass, printable
@@ -42,6 +42,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",
     "raft_other_clusters": "despite -e, these nodes are separate clusters; the log says what to do",
     "raft_ids_claimed": "two nodes claim one id; stop the copy, and see the refused node's log",
+    "raft_files_refused": "a node cannot reload these files; its log says why",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
 DRILL: Final = "has --drill, so it runs no leader tasks or timers, and hands out no jobs"
@@ -80,7 +81,7 @@ class Refusal(Info):
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     parser = tool_parser("status", "Show a cluster's members, leader, groups and machines.", EPILOG)
-    where = f"{ADDRESS_HELP} (default: the nodes of `pyraft-fast dev`)"
+    where = f"{ADDRESS_HELP} {DEFAULT_HELP}"
     parser.add_argument("address", nargs="?", metavar="ADDRESS", help=where)
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)

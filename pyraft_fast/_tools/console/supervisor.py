@@ -15,7 +15,7 @@ from pyraft_fast._output.development import ACCEPT_ADVICE, PUT_BACK_ADVICE
 from pyraft_fast._tools.console.members import DevMember
 from pyraft_fast._tools.console.sources import SourceWatch
 from pyraft_fast._tools.console.terminal import Terminal
-from pyraft_fast._tools.data.query import DEV_PORTS
+from pyraft_fast._tools.data.connection_flags import DEV_PORTS
 from pyraft_fast.errors import StartError
 
 SLOW_START_SECONDS: Final = 20.0  # before we suggest what may be wrong

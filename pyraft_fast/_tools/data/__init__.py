@@ -37,6 +37,7 @@ The modules
     rebalance           the command, which moves slots between groups
 
     connection_flags    the flags for logging in, shared with other tools
+    local_node          the address and the login that a node's variables give
     query               asks one particular node
     outages             names the group that a command is waiting for
 """

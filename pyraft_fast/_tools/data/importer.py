@@ -84,7 +84,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     if is_zookeeper and (args.follow or args.delete):
         raise ConfigError("--follow and --delete do not work with a ZooKeeper as the source")
 
-    options = client_options(args)
+    options = client_options(args.to, args)
     target = ImportTarget(read_cluster(args.to), options)
     progress = ProgressLine(sys.stderr or out)
     with explained(), progress, Outages(args.to, options, progress.warn), target:

@@ -10,7 +10,13 @@ from typing import Any, Final
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
-from pyraft_fast._tools.data.connection_flags import explained, with_hosts, with_login
+from pyraft_fast._tools.data.connection_flags import (
+    DEV_PORTS,
+    default_address,
+    explained,
+    with_hosts,
+    with_login,
+)
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.client._binding import favourite
 from pyraft_fast.client._census import START_SECONDS, take_census
@@ -26,8 +32,6 @@ from pyraft_fast.errors import (
     WrongPass,
 )
 
-# The default address: all nodes of `pyraft-fast dev`, since the user may have killed any of them.
-DEV_PORTS: Final = "5010,5020,5030"
 # By default, a node that has no leader fails a command after 2.5 s (see --failover-wait). We wait
 # longer, so that we get its error and not a timeout.
 ANSWER_SECONDS: Final = 4.0
@@ -36,7 +40,7 @@ ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
 
 def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddresses:
     """Combine addresses, which may be bare ports, with the flags for logging in."""
-    return with_login(with_hosts(DEV_PORTS if address is None else address), args)
+    return with_login(default_address() if address is None else with_hosts(address), args)
 
 
 def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:

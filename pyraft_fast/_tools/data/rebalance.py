@@ -76,7 +76,7 @@ def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
-    options, progress = client_options(args), ProgressLine(sys.stderr)
+    options, progress = client_options(args.address, args), ProgressLine(sys.stderr)
     outages = Outages(args.address, options, progress.warn)
     cluster = OneCluster()
     with explained(), progress, outages, contextlib.ExitStack() as stack:

@@ -26,7 +26,7 @@ from typing import Any, Final, NoReturn
 
 from pyraft_fast import node, raft
 from pyraft_fast._base.serialization import packb, unpackb
-from pyraft_fast._config.files.environment import given_in
+from pyraft_fast._config.files.environment import PREFIX, SECRETS, given_in, meant_for_a_node
 from pyraft_fast._runtime.platform import signal_when_orphaned
 from pyraft_fast._tools.replay.differences import Held, PlainBytes
 from pyraft_fast._tools.replay.history import History
@@ -219,8 +219,12 @@ def _run_program(words: list[str], identity: list[str]) -> list[object]:
     # `raft.flags_in` reads that variable, so we replace it to give our flags either way.
     sys.argv = [name, *identity, *own_flags]
     vars(raft)["flags_in"] = lambda variable: identity
-    for variable in given_in(os.environ):  # with PYRAFT_FAST_GROUPS, it would start real nodes
-        del os.environ[variable]
+    # With PYRAFT_FAST_GROUPS, it would start real nodes. The secrets stay, for its own clients.
+    given = given_in(os.environ)
+    for variable in meant_for_a_node(os.environ):
+        if given.get(variable) not in SECRETS:
+            del os.environ[variable]
+    os.environ[f"{PREFIX}DIR"] = identity[identity.index("--dir") + 1]  # it may have its own --dir
 
     if is_file:
         return [*runpy.run_path(name, run_name="__main__").values()]

@@ -15,6 +15,7 @@ from pyraft_fast._config.address import parse_address, read_address
 from pyraft_fast._config.flags import USUAL_FLAGS
 from pyraft_fast._tools.console import status
 from pyraft_fast._tools.data import query
+from pyraft_fast._tools.data.connection_flags import DEV_PORTS
 from pyraft_fast.errors import NoAnswer, RaftException, WrongPass
 from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
@@ -108,7 +109,7 @@ def test_status_misses_only_nodes_that_the_user_has_named(
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(query, "ask", ask)
     assert said("status", capsys)[0] == 0
-    assert said(f"status {query.DEV_PORTS}", capsys)[0] == 3
+    assert said(f"status {DEV_PORTS}", capsys)[0] == 3
 
 
 def test_a_bare_command_takes_port_5010_and_tells_of_the_next_port(
@@ -209,6 +210,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
             "repaired: why",
         ),
         ({}, {"raft_last_snapshot_failed": "1"}, "degraded", "b:1 could not write its last snap"),
+        ({}, {"raft_files_refused": "password"}, "degraded", "its log says why: password"),
         ({}, {"raft_unready": "why"}, "degraded", "b:1 is not ready: why"),
         (*[{"raft_unready": "why", "raft_replaying": "1"}] * 2, "unavailable", "not ready: why"),
         ({}, {"raft_processors": "aarch64,x86_64"}, "healthy", "differ: aarch64,x86_64"),

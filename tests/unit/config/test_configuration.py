@@ -5,7 +5,6 @@ import hashlib
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,6 +13,7 @@ from pyraft_fast._config.files.directives import OWN, SHORT_FLAGS
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._config.settings import SETTINGS, Settings
 from pyraft_fast._config.syntax import read_directives
+from pyraft_fast._node.arguments import own_arguments
 from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast._server.groups.launcher import flags_of
 from pyraft_fast.errors import ConfigError
@@ -31,9 +31,9 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Load:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
 
-    def read(text: str | bytes, *flags: str, parser: Any = None) -> Settings:
+    def read(text: str | bytes, *flags: str) -> Settings:
         Path("node.conf").write_bytes(text.encode() if isinstance(text, str) else text)
-        args = raft.parse_default_args(parser or FlagParser(), ["--config", "node.conf", *flags])
+        args = raft.parse_default_args(FlagParser(), ["--config", "node.conf", *flags])
         return Settings(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
 
     return read
@@ -102,18 +102,6 @@ def test_repeated_members_lines_add_up(load: Load) -> None:
     assert not load(f'{text}\nmembers ""').ensemble
 
 
-def test_a_directive_holds_where_a_program_has_taken_its_flag(load: Load) -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--timeout")
-    assert load("timeout 9", "--timeout", "x", parser=parser).idle_seconds_max == 9
-
-
-def test_a_program_keeps_its_own_config_flag(load: Load) -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--config")
-    assert not load("[shop]", "-a", "127.0.0.1:5010", parser=parser).protected
-
-
 def test_included_files_are_read_in_place(tmp_path: Path) -> None:
     (tmp_path / "conf.d").mkdir()
     for name, text in {
@@ -171,7 +159,9 @@ def test_the_address_follows_from_bind_and_port(
         ("client-auth-token sesame", "unknown directive client-auth-token"),
         ("password sesame", "unknown directive"),
         ('rename-comand FLUSHALL ""', "did you mean `rename-command VALUE`?"),
-        ("user shop on >${SHOP_PASSWORD}", "line 1: rule 2 has empty quotes or a placeholder"),
+        ("user shop on >${sesame}", "line 1: user: the value has a placeholder"),
+        ("user shop on '>\"\"'", "line 1: rule 2 has empty quotes or a placeholder"),
+        ("requirepass ${sesame}", "line 1: requirepass: the value has a placeholder"),
         ("user shop on sesame", "line 1: rule 2 is wrong"),
         (f"{TLS}tls-port 6390\ntls-ciphersuites TLS_AES_256_GCM_SHA384", "not safe to ignore"),
         ("bind 127.0.0.1\nuser default off\nmembers 127.0.0.1:5020", "cluster-secret-file"),
@@ -254,7 +244,7 @@ def test_ignored_directives_are_named_once(load: Load, caplog: pytest.LogCapture
 def test_each_group_listens_where_the_file_says(load: Load) -> None:
     load("groups 2\nprotected-mode no\nport 7000")
     args = raft.parse_default_args(FlagParser(), ["--config", "node.conf"])
-    settings = load(Path("node.conf").read_text(), *flags_of(args, 1))
+    settings = load(Path("node.conf").read_text(), *flags_of(own_arguments(args), 1))
     assert (settings.bind, settings.port, settings.group_number) == ("0.0.0.0 -::", 7002, 1)
 
 

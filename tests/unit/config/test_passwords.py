@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._config.files.environment import SECRETS
 from pyraft_fast._config.passwords import (
     check_successor,
     read_password_file,
@@ -19,6 +18,11 @@ from pyraft_fast._security.secrets import read_secret
 from pyraft_fast.errors import ConfigError
 from tests.unit.server.fake import running
 
+SECRETS = {
+    "PYRAFT_FAST_REQUIREPASS": "password",
+    "PYRAFT_FAST_TLS_KEY_FILE_PASS": "tls_key_file_pass",
+    "PYRAFT_FAST_CLUSTER_SECRET": "cluster_secret",
+}
 WORD = "correct horse, battery"
 ENCODINGS = ["utf-8", "utf-8-sig"]
 
@@ -87,7 +91,7 @@ def test_a_file_without_a_password_is_named(tmp_path: Path, data: bytes, said: s
 @pytest.mark.parametrize("variable", SECRETS)
 def test_a_secret_may_come_from_a_variable(monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
     monkeypatch.setenv(variable, WORD)
-    assert getattr(settings(), SECRETS[variable][0]) == WORD
+    assert getattr(settings(), SECRETS[variable]) == WORD
     monkeypatch.setenv(variable, "\n")
     with pytest.raises(SystemExit):
         settings()

@@ -15,6 +15,7 @@ import pytest
 from pyraft_fast import RaftNode, raft
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._config.settings import SETTINGS, Settings
+from pyraft_fast._node.arguments import from_flags
 from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast.errors import CommandError, ConfigError
 from tests import ROOT
@@ -79,7 +80,7 @@ def parse(name: str, text: str) -> argparse.Namespace:
     """Parse one flag as the command line does."""
     parser = argparse.ArgumentParser()
     add_default_flags(parser)
-    return parser.parse_args(["-a", "127.0.0.1:5010", SETTINGS[name].flag, text])
+    return from_flags(parser.parse_args(["-a", "127.0.0.1:5010", SETTINGS[name].flag, text]))
 
 
 def build(name: str, value: object) -> Settings:
@@ -92,7 +93,7 @@ def test_a_text_and_its_value_mean_the_same(name: str, text: str, value: object)
     if name == "ensemble":
         assert args.ensemble == text
     elif name not in ("nid", "addr"):
-        assert raft.settings_of(args)[name] == value
+        assert getattr(args, name) == value
     for given in (text, value):
         settings = build(name, given)
         assert getattr(settings, name) == value

@@ -1,7 +1,7 @@
 """The log writer with its real threads and files, in random orders, stopped at random points.
 
 For more seeds:
-PYRAFT_FAST_LOG_SEEDS=2000 python -m pytest tests/unit/consensus/test_log_writer_order.py
+PYRAFT_FAST_TEST_LOG_SEEDS=2000 python -m pytest tests/unit/consensus/test_log_writer_order.py
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from tests.unit.consensus.lone_driver import job_of
 
 pytestmark = pytest.mark.from_source
 
-SEEDS = int(os.environ.get("PYRAFT_FAST_LOG_SEEDS", "16" if IS_LONG else "8"))
+SEEDS = int(os.environ.get("PYRAFT_FAST_TEST_LOG_SEEDS", "16" if IS_LONG else "8"))
 JOBS = 60
 SEGMENT_BYTES = 1 << 14
 SIZES = (1, 1, 300, 5000, 40_000)  # of entries; the last is longer than a segment

@@ -1,6 +1,6 @@
 """Records, batches, snapshots and wake-ups between the two processes, in random orders.
 
-For more seeds: PYRAFT_FAST_LINK_SEEDS=20000 python -m pytest tests/unit/ipc -n 2
+For more seeds: PYRAFT_FAST_TEST_LINK_SEEDS=20000 python -m pytest tests/unit/ipc -n 2
 """
 
 import os
@@ -14,8 +14,8 @@ from tests.unit.ipc.world import ProcessPair
 
 pytestmark = pytest.mark.from_source
 
-SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100" if IS_LONG else "25"))
-FIRST = int(os.environ.get("PYRAFT_FAST_LINK_FIRST", "1"))
+SEEDS = int(os.environ.get("PYRAFT_FAST_TEST_LINK_SEEDS", "100" if IS_LONG else "25"))
+FIRST = int(os.environ.get("PYRAFT_FAST_TEST_LINK_FIRST", "1"))
 PER_TEST = max(SEEDS // 20, 1)
 
 

@@ -38,6 +38,11 @@ class PasswordFile:
                 remedy = "remove it from the line `user default`"
             self._warn(f"the old password is still valid, as the user `default` has it; {remedy}")
 
+    @property
+    def refused(self) -> str:
+        """See `Reloadable.refused`."""
+        return self._text.refused
+
     def info(self) -> dict[str, object]:
         """Describe the file for monitoring."""
         return self._text.info()

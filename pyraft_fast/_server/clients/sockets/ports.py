@@ -128,6 +128,10 @@ class Ports:
             found.append({**kept.info(), "expires": kept.get().expires})
         return found
 
+    def refused(self) -> list[str]:
+        """Name those of the two whose files could not be reloaded. For any thread."""
+        return [kept.refused for kept in (self._password, self._context) if kept and kept.refused]
+
     def stop_accepting(self) -> None:
         """Close the listeners. Existing connections stay open."""
         for port in self._ports:

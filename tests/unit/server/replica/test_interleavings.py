@@ -2,8 +2,8 @@
 
 Each seed gives one order of client commands, other nodes' entries, leader changes, lost and
 repeated batches and reads, deaths of the consensus process, snapshots being loaded, written and
-installed, and the node's shutdown. PYRAFT_FAST_INTERLEAVINGS=20000 runs that many seeds, and
-PYRAFT_FAST_INTERLEAVING=4711 runs that one seed.
+installed, and the node's shutdown. PYRAFT_FAST_TEST_INTERLEAVINGS=20000 runs that many seeds, and
+PYRAFT_FAST_TEST_INTERLEAVING=4711 runs that one seed.
 """
 
 import os
@@ -15,8 +15,8 @@ from tests.support.samples import IS_LONG
 from tests.unit.server.interleaving import InterleavedNode, judge, judge_time
 from tests.unit.server.log_model import UNKNOWN
 
-COUNT = int(os.environ.get("PYRAFT_FAST_INTERLEAVINGS", "60" if IS_LONG else "20"))
-ONE = os.environ.get("PYRAFT_FAST_INTERLEAVING")
+COUNT = int(os.environ.get("PYRAFT_FAST_TEST_INTERLEAVINGS", "60" if IS_LONG else "20"))
+ONE = os.environ.get("PYRAFT_FAST_TEST_INTERLEAVING")
 SEEDS = [int(ONE)] if ONE else range(COUNT)
 STEPS = 300
 

@@ -76,6 +76,7 @@ def test_a_spoilt_file_locks_nobody_out(node: FakeNode, file: Path, text: str, r
     edit(node, file, text)
     assert accepted(node, "spring", "spr", "summer", "") == ["spring"]
     assert any(reason in line for line in node.lines)
+    assert node.engine.status.info()["files_refused"] == "password"
     assert not any("spr" in line.replace(str(file), "") for line in node.lines)
 
 
