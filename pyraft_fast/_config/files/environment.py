@@ -23,7 +23,7 @@ from pyraft_fast._config.files.directives import (
 from pyraft_fast._config.passwords import check_text, trim
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._config.syntax import Directive, directives_in
-from pyraft_fast._config.templates import check_literal
+from pyraft_fast._config.templates import check_literal, is_placeholder
 from pyraft_fast.errors import ConfigError
 
 PREFIX: Final = "PYRAFT_FAST_"
@@ -166,7 +166,8 @@ def _text_of(variable: str, name: str, given: str) -> str:
     try:
         check_literal(text)
     except ConfigError as error:
-        advice = ". If that really is the secret, put it into a file" if name in SECRETS else ""
+        may_be_real = name in SECRETS and not is_placeholder(text)
+        advice = ". If that really is the secret, put it into a file" if may_be_real else ""
         raise ConfigError(f"{variable}: {error}{advice}") from None
     # Clients that get the same variable may send the white space around a password.
     return check_text(given, variable) if name in SECRETS else text

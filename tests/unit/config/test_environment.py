@@ -176,6 +176,15 @@ def test_a_generated_password_may_have_any_character(load: Load, word: str) -> N
     assert load(REQUIREPASS=word).password == load(f"--requirepass={word}").password == word
 
 
+@pytest.mark.parametrize(("word", "is_real"), [("a${b}c", True), ('"abc"', True), ("${B}", False)])
+def test_a_file_is_advised_only_for_a_password_that_it_may_hold(
+    load: Load, capsys: pytest.CaptureFixture[str], word: str, is_real: bool
+) -> None:
+    with pytest.raises(SystemExit):
+        load(REQUIREPASS=word)
+    assert ("put it into a file" in capsys.readouterr().err) == is_real
+
+
 def test_keyspace_events_are_no_placeholder(load: Load) -> None:
     assert load(NOTIFY_KEYSPACE_EVENTS="$KE").notify_events == "$KE"
 
