@@ -10,7 +10,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
-from conduit.auth import hash_password
+from conduit.passwords import hash_password
 
 START = datetime(2022, 1, 1, tzinfo=UTC)
 TAGS = 5000

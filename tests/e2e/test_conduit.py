@@ -48,6 +48,13 @@ def test_the_example_passes_its_own_tests_after_each_change(tmp_path: Path) -> N
         run(tmp_path, sys.executable, "-B", "-m", "pytest", "-q")
 
 
+def test_the_application_does_not_start_without_a_secret(tmp_path: Path) -> None:
+    shutil.copytree(CONDUIT, tmp_path, dirs_exist_ok=True)
+    words, env = [sys.executable, "-c", "import conduit.app"], {**ENVIRONMENT, "JWT_SECRET": ""}
+    done = subprocess.run(words, cwd=tmp_path, env=env, capture_output=True, text=True)
+    assert done.returncode == 1 and "export JWT_SECRET=" in done.stderr
+
+
 class Server(WebServer):
     """A server with a copy of the code of its own, so that it can have another release."""
 

@@ -167,7 +167,10 @@ def test_a_handler_is_rolled_out_and_back_as_its_page_says(tmp_path: Path) -> No
 
 
 @pytest.mark.long
-def test_the_blog_example_prints_what_its_readme_shows(reader: Reader) -> None:
+def test_the_blog_example_prints_what_its_readme_shows(
+    reader: Reader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("JWT_SECRET", "0123456789abcdef" * 4)
     shutil.copytree(ROOT / "examples" / "conduit", reader.folder, dirs_exist_ok=True)
     start, session = STEP.finditer((reader.folder / "README.md").read_text())
     reader.follow(start)

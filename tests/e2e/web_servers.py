@@ -22,7 +22,11 @@ from tests.e2e.cluster import (
 
 EXAMPLES = ROOT / "examples"
 WALLET = ROOT / "tests" / "e2e" / "wallet"  # a FastAPI project whose money must add up
-ENVIRONMENT = {**{k: v for k, v in os.environ.items() if k != "NODE"}, "PYTHONPATH": str(ROOT)}
+ENVIRONMENT = {
+    **{k: v for k, v in os.environ.items() if k != "NODE"},
+    "PYTHONPATH": str(ROOT),
+    "JWT_SECRET": os.urandom(32).hex(),
+}
 NO_ANSWER = (OSError, http.client.HTTPException)
 # Long enough for a start on a busy host, but shorter than our waits: if a worker dies during its
 # check, uvicorn does nothing else until that times out.

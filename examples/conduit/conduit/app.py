@@ -9,8 +9,9 @@ from fastapi.responses import JSONResponse
 from pyraft_fast import raft
 from pyraft_fast.errors import Duplicate, Unavailable
 
-from .auth import Me, Visitor, check_password, hash_password, token_of
+from .auth import Me, Visitor, token_of
 from .errors import Forbidden, NotFound
+from .passwords import check_password, hash_password
 from .records import User
 from .schemas import (
     ArticlePatch,

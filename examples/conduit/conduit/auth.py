@@ -1,26 +1,17 @@
-"""Passwords and tokens. Hashing is slow on purpose, so it runs in a thread and not in a command."""
+"""Tokens. Whoever knows their secret can act as any user, so it has no default."""
 
-import hashlib
-import hmac
 import os
-from asyncio import to_thread
 from typing import Annotated
 
 import jwt
 from fastapi import Depends, Header, HTTPException
 
-SECRET = os.environ.get("JWT_SECRET", "for-development-only-for-development-only")
-
-
-async def hash_password(password: str, salt: str = "") -> str:
-    salt = salt or os.urandom(8).hex()
-    key = await to_thread(hashlib.scrypt, password.encode(), salt=salt.encode(), n=2**12, r=8, p=1)
-    return f"{salt}${key.hex()}"
-
-
-async def check_password(password: str, password_hash: str) -> bool:
-    salt = password_hash.partition("$")[0]
-    return hmac.compare_digest(await hash_password(password, salt), password_hash)
+SECRET = os.environ.get("JWT_SECRET", "")
+if len(SECRET) < 32:
+    raise SystemExit(
+        "Set JWT_SECRET to at least 32 random characters, the same for all servers: "
+        "export JWT_SECRET=$(openssl rand -hex 32)"
+    )
 
 
 def token_of(user_id: int) -> str:

@@ -1,0 +1,4 @@
+import os
+import secrets
+
+os.environ["JWT_SECRET"] = secrets.token_hex(32)
