@@ -173,3 +173,10 @@ TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes 
 # RESTORE and FUNCTION RESTORE take a payload of any RDB version, if they know its type.
 ANY_RDB_VERSION: Final = 11
 KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"
+
+# Level 12, release 0.12
+# A restricted user's write handler is logged with the user's key rules, and obeys them. In such a
+# user's script, KEYS, SCAN and RANDOMKEY leave out the keys that the user may not read.
+SCOPED_KEYS: Final = 12
+BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
+QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret

@@ -17,6 +17,7 @@ a second sequence behind all others. `_native._index` has the exact format.
     committed         keeps the entries of the committed items up to date
     field_reader      reads the indexed fields, through `projections` and `properties`
     entries, columns  how those fields become an entry; cursors
+    bookmarks         how a cursor passes the items that a filter has rejected
     layers            a sorted set with some changes laid over it
 
 Indexes are neither replicated nor saved. Each node builds its own from the stored values, and their

@@ -221,8 +221,8 @@ class Index[V]:
         `where` filters the values. One call tries at most 1,000 of them, or `limit` if that is
         more, so a page may be short or empty and still have a `next`.
 
-        The cursor reveals the key and the indexed fields of an item, even of one that `where` has
-        rejected. An invalid cursor raises `CommandError`.
+        The cursor reveals the key and the indexed fields of the last item that was returned, and
+        nothing of those that `where` has rejected. An invalid cursor raises `InvalidCursor`.
         """
         query = self._query(low, high)
         return Page(*query.page(query.fetch, after, limit, reverse, where))

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
 from pyraft_fast.errors import CommandError, InvalidCursor
+from pyraft_fast.machines._indexes.bookmarks import NO_BOOKMARK, split_cursor, with_bookmark
 from pyraft_fast.machines._indexes.entries import (
     count_equal,
     fields_of_bound,
@@ -326,27 +327,50 @@ class Query:
         """Return the items that follow the cursor `after`, and the next cursor or None.
 
         `get` makes a result from an item's name. A cursor has the fields and the name of the last
-        item that was scanned, so it marks an exact position even among items with equal fields.
+        item that was returned, so it marks an exact position even among items with equal fields. If
+        `where` has rejected items behind that one, it has a bookmark too; see `bookmarks`.
         """
         if limit < 1:
             raise CommandError(f"a page needs a limit of at least 1, not {limit}")
+        transaction = self._table.transaction
+        has_bookmarks = transaction.current_rules().has_bookmarks
+        position, bookmark = after or "", NO_BOOKMARK
         if after:
             try:
-                self._start_after(read_cursor(after), reverse)
+                if has_bookmarks:
+                    position, bookmark = split_cursor(after)
+                if position:
+                    self._start_after(read_cursor(position), reverse)
             except (TypeError, ValueError, ArithmeticError, RecursionError):  # fmt: skip
                 raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
 
         scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
-        entries = self._entries(reverse, scanned_max + 1)  # one more shows if a page follows
+        seed = transaction.databases.seed
+        # One more entry shows if a page follows.
+        entries = self._entries(reverse, min(bookmark.end + scanned_max + 1, sys.maxsize))
+        start = bookmark.passed_in(entries, seed)
+        end = min(start + scanned_max, len(entries))
+
         items = []
-        for scanned, entry in enumerate(entries, 1):
-            name = name_in(entry)
+        returned = 0  # how many entries there are up to the last item of the page
+        for at in range(start, end):
+            name = name_in(entries[at])
             if where is None or where(self.fetch(name)):
                 items.append(get(name))
-            is_full = len(items) == limit or scanned == scanned_max
-            if is_full and scanned < len(entries):
-                return items, self._cursor(entry, name)
-        return items, None
+                returned = at + 1
+                if len(items) == limit:
+                    end = returned
+                    break
+        if end == len(entries):
+            return items, None
+
+        if not has_bookmarks:
+            returned = end
+        if returned:
+            position = self._cursor(entries[returned - 1], name_in(entries[returned - 1]))
+        if returned == end:
+            return items, position
+        return items, with_bookmark(position, end - returned, entries[end - 1], seed)
 
     def _cursor(self, entry: bytes, name: str) -> str:
         """Return the cursor for an entry, with the fields as the running command sees them.

@@ -59,6 +59,8 @@ class MachineRules:
         self.forgets_removed_expiries = level >= rules.REMOVED_EXPIRIES
         # Even such a write keeps the fields and enum members that only another release knows.
         self.keeps_unknown = level >= rules.KEPT_UNKNOWN
+        # A page's cursor names no item that `where` has rejected. Earlier releases cannot read it.
+        self.has_bookmarks = level >= rules.BOOKMARKS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

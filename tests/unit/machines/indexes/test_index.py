@@ -17,7 +17,7 @@ from pydantic import BaseModel, Field, create_model
 from pyraft_fast import Index, Machine, Page, Table, read, write
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._server.clients.program.calls import Call
-from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
+from pyraft_fast.errors import CommandError, ConfigError, Duplicate, InvalidCursor, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._indexes.entries import write_cursor
@@ -356,6 +356,28 @@ def test_a_filtered_page_looks_at_a_bounded_number_of_items(reverse: bool) -> No
     assert sum(pages, []) == sorted([3, 4, 5, 2496], reverse=reverse)  # noqa: RUF017
     assert [] in pages[:-1]
     assert len(seen) == 2500
+
+
+def test_a_cursor_tells_nothing_of_rejected_items() -> None:
+    run = Bench(desk(by=Index("t", "email")))
+    tickets = {n: Ticket(tenant="b", email=f"{n:04}@other") for n in range(4500)}
+    own = {n: Ticket(tenant="a", email=f"{n:04}@own") for n in (1500, 2499, 4400)}
+    run(lambda m: m.t.update(tickets | own))
+
+    def page(after: str | None) -> Any:
+        return run(lambda m: m.by.page_items(after=after, where=lambda one: one.tenant == "a"))
+
+    pages = [page(None)]
+    while after := pages[-1].next:
+        assert b"other" not in base64.urlsafe_b64decode(after + "==")
+        if len(pages) == 2:  # the item of the bookmark goes, and with it that bookmark
+            run(lambda m: m.t.pop(1999))
+        if len(pages) == 4:  # it moves
+            run(lambda m: [m.t.pop(n) for n in range(2600, 2700)])
+        pages.append(page(after))
+    assert [[key for key, _ in one.items] for one in pages] == [[], [1500], [2499], [], [4400]]
+    with pytest.raises(InvalidCursor):
+        page(pages[1].next[:39])
 
 
 def test_a_property_keeps_addresses_unique_whatever_their_case() -> None:
