@@ -1,6 +1,8 @@
-"""The names whose values `pyraft-fast log` and the status page hide, whatever their type."""
+"""The names whose values our output hides, whatever their type, and errors that may quote one."""
 
 import re
+import traceback
+from pathlib import Path
 from typing import Final
 
 REDACTED: Final = "(redacted)"
@@ -22,3 +24,13 @@ SECRET_VALUE: Final = re.compile(
 def without_secret_values(message: str) -> str:
     """Cut a message that quotes a record where it reaches a field such as `password_hash=`."""
     return SECRET_VALUE.sub(rf"\1 {REDACTED}", message)
+
+
+def without_message(error: BaseException) -> str:
+    """Describe an error of code that had a secret at hand, by its class and the program's line."""
+    frames = [
+        f" at {Path(frame.f_code.co_filename).name}:{line}"
+        for frame, line in traceback.walk_tb(error.__traceback__)
+        if frame.f_globals.get("__name__", "").partition(".")[0] != "pyraft_fast"
+    ]
+    return f"{type(error).__name__}{''.join(frames[:1])}, whose message may quote a secret"

@@ -16,6 +16,7 @@ from itertools import chain
 from typing import Any, Final, NamedTuple, cast
 
 from pyraft_fast._commands.upgrades import raise_old_level
+from pyraft_fast._output.redaction import without_message
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast._server.upgrades.programs import Definitions
 from pyraft_fast._store.agreement import HandlerVersion
@@ -214,7 +215,8 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
                     if notes.lacks_default:
                         form.keep(value)
             except Exception as error:
-                problems.append(f"{name!r:.100}: {error}")
+                reason = without_message(error) if form.traits.has_secrets else error
+                problems.append(f"{name!r:.100}: {reason}")
 
         # A table has `spellings` if equal keys can be stored under different names, like the
         # Decimals 10.5 and 10.50. Such keys share one canonical name.

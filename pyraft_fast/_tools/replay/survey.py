@@ -92,7 +92,7 @@ def survey(
 ) -> dict[str, Tally]:
     """Compare each item with its successor. `defaults` has those of the new class, by path.
 
-    Only the `public` paths are known to hold no secret, so only their examples show any text.
+    Only the `public` paths are known to hold no secret, so only their examples show any value.
     """
     tallies: dict[str, Tally] = defaultdict(Tally)
 
@@ -133,6 +133,6 @@ def _example(data: Any, is_public: bool) -> str:
         return "{…}" if data else "{}"
     if isinstance(data, list):
         return f"[{', '.join(_example(value, is_public) for value in data[:EXAMPLE_CHARS_MAX])}]"
-    if data and isinstance(data, str | bytes) and not is_public:
+    if not (is_public or data is None):
         return REDACTED
     return json.dumps(data, ensure_ascii=False, default=str)

@@ -11,6 +11,7 @@ valid value with the wrong content:
 The checks compare values as plain lists and dicts, since the old and new classes differ.
 """
 
+import traceback
 from collections.abc import Callable, Iterator, Mapping, Set
 from copy import deepcopy
 from decimal import Context, localcontext
@@ -20,7 +21,10 @@ from itertools import product
 from typing import Any
 
 from pyraft_fast._commands.running_loop import with_loop
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._output.redaction import without_message
 from pyraft_fast._store.computed import Interrupted
+from pyraft_fast._store.rules import QUIET_CONVERTERS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._classes.timer_table import TimerTable
@@ -51,10 +55,17 @@ def converted(
     except MemoryError, Interrupted:
         raise
     except BaseException as error:  # SystemExit too
-        raise CommandError(
-            f"{converter.function.__name__} cannot convert {store_name}[{name!r}]: "
-            f"{type(error).__name__}: {explained(error)}"
-        ) from error
+        what = f"{converter.function.__name__} cannot convert {store_name}[{name!r}]"
+        has_secrets = converter.old.traits.has_secrets and entry_allows(QUIET_CONVERTERS)
+        if has_secrets and not _is_from_check(error):
+            raise CommandError(f"{what}: {without_message(error)}") from None
+        raise CommandError(f"{what}: {type(error).__name__}: {explained(error)}") from error
+
+
+def _is_from_check(error: BaseException) -> bool:
+    """Whether this module has raised an error, which then gives advice and quotes no secret."""
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    return frame.f_globals is globals() and frame.f_code is not converted.__code__
 
 
 def _check_kept(converter: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:

@@ -130,4 +130,6 @@ class Description:
                     for field, inner in record.fields:
                         if holds_secret(inner):
                             secrets |= {field.name, field.stored_name}
+                            if record.is_array:  # it is logged without the names of its fields
+                                secrets.add(f"{method.name} {at}")
         return sorted(secrets)

@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._output.redaction import without_message
 from pyraft_fast._store.computed import Interrupted
 from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.machine import NothingYet
@@ -159,7 +160,8 @@ class MigrateWrite:
         """Call `migrate`, and raise again any exception that should have stopped it."""
         transaction = self._transaction
         migrate = like_a_command(transaction.decimals, self.release.machine.migrate)
-        with reporting_errors():
+        forms = self.release.shape.value_types.values()
+        with reporting_errors(any(form.traits.has_secrets for form in forms)):
             try:
                 check_finished(migrate(self._transition.old_version))
             finally:
@@ -204,7 +206,7 @@ def swap_renamed(transition: Transition) -> None:
 
 
 @contextmanager
-def reporting_errors() -> Iterator[None]:
+def reporting_errors(has_secrets: bool = False) -> Iterator[None]:
     """Turn the program's own errors in `migrate` into a CommandError.
 
     A lack of memory, a time limit and the three exceptions from tables pass, for callers to handle.
@@ -216,5 +218,7 @@ def reporting_errors() -> Iterator[None]:
     except NothingYet:
         raise CommandError("`migrate` cannot wait: take out its `self.wait`") from None
     except BaseException as error:  # SystemExit too
+        if has_secrets and not isinstance(error, TryAgain):  # `problems` reads that one's text
+            raise CommandError(f"`migrate` raised {without_message(error)}") from None
         explain_missing_timers(error)
         raise CommandError(f"`migrate` raised {type(error).__name__}: {text_of(error)}") from error

@@ -8,7 +8,7 @@ from typing import Annotated, NamedTuple
 from uuid import UUID
 
 import pytest
-from pydantic import SecretStr
+from pydantic import Secret, SecretStr
 
 from pyraft_fast import Machine, Stored, Timers, converts, read, write
 from pyraft_fast._store.agreement import LEVEL
@@ -231,6 +231,50 @@ def test_the_plan_shows_no_secret_even_after_its_class_is_gone(name, kind, level
         shown = json.dumps(checked(bench))
         assert "1 item" in shown
         assert "hunter2" not in shown
+
+
+@pytest.mark.parametrize("value", [4111, 4111.5, [4111], date(4111, 1, 1)])
+def test_the_plan_shows_no_secret_of_any_type(value):
+    kind = Secret[list[int] if isinstance(value, list) else type(value)]
+    old = account(("number", kind, None))
+    before = holding(old, old(1, kind(value)))
+    shown = json.dumps(checked(following(before, {"t": dict[str, account()]})))
+    assert "(redacted)" in shown and "4111" not in shown
+
+
+def test_the_error_of_a_migration_quotes_no_secret():
+    class Converting(Base, name="m", version=2):
+        t: dict[str, int]
+
+        @converts("t")
+        @staticmethod
+        def as_number(old: SecretStr) -> int:
+            return int(old.get_secret_value())
+
+    class Migrating(Base, name="m", version=2):
+        t: dict[str, SecretStr]
+
+        def migrate(self, version: int) -> None:
+            int(self.t["a"].get_secret_value())
+
+    for kind in Converting, Migrating:
+        before = Bench(machine({"t": dict[str, SecretStr]})).migrate()
+        before(lambda m: m.t.update(a=SecretStr("hunter2")))
+        shown = json.dumps(checked(Bench(kind, before=before)))
+        assert "ValueError at test_verdicts.py:" in shown and "hunter2" not in shown
+
+
+def test_the_log_hides_a_record_whose_secret_has_no_name():
+    class Card(NamedTuple):
+        owner: str
+        number: Secret[int]
+
+    class Cards(Base):
+        @write
+        def add(self, label: str, card: Card) -> None: ...
+
+    secrets = Bench(Cards).versions.lineages["cards"].newest.secrets
+    assert "cards.add 2" in secrets and "cards.add 1" not in secrets
 
 
 def test_the_plan_lists_what_migrate_deletes_and_does_to_other_machines():
