@@ -27,6 +27,7 @@ from pyraft_fast._calling.program import ProgramSender, RetryingCalls
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
+from pyraft_fast._commands.acl.scope import run_checked
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.handlers import numbers
@@ -49,6 +50,7 @@ from pyraft_fast._store.targets import table_offset_of
 from pyraft_fast.errors import (
     ConfigError,
     CrossSlot,
+    NoPerm,
     RaftException,
     StartError,
     TryAgain,
@@ -209,6 +211,10 @@ class RaftNode(NodeContextManager):
             router = self.command_gate.router
             if router is not None and name.lower() in SPECS:
                 function = partial(router.run_function, SPECS[name.lower()], function)
+            scope = self.command_gate.scope
+            spec = scope and self.worker_map[worker_offset].table.resolve(name)
+            if spec is not None:
+                function = partial(run_checked, self, scope, spec, function)
         return function
 
     # Machines
@@ -423,7 +429,10 @@ class RaftNode(NodeContextManager):
         except RaftException as error:
             if strict:
                 raise
-            if isinstance(error, CrossSlot) and self.store.tracker.runs_handler():
+            is_about_keys = isinstance(error, CrossSlot) or (
+                isinstance(error, NoPerm) and self.command_gate.scope is not None
+            )
+            if is_about_keys and self.store.tracker.runs_handler():
                 raise  # as a falsy value, it would pass for a missing key
             is_value = not self.engine.thread.in_loop() or self.store.behaviour.guards_handlers
             return own(error, is_value)

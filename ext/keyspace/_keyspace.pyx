@@ -136,7 +136,7 @@ include "_growing.pxi"
 
 cdef class Keyspace(GrowingDict)
 
-include "_keyspace_slots.pxi"
+include "_keyspace_guard.pxi"
 include "_keyspace_changes.pxi"
 include "_keyspace_listeners.pxi"
 include "_keyspace_notes.pxi"
@@ -171,7 +171,7 @@ cdef class Keyspace(GrowingDict):
     - Before a lookup, `use_key` or `use_all_keys` applies the guard. In a write handler it also
       removes expired keys, which is all that `expire` does.
     - Before a change, `check_change` raises unless the running code may write. `guard.change` only
-      checks the slot, and tells a running move of that slot to copy the key again.
+      checks the key, and tells a running move of its slot to copy it again.
     - Afterwards, `note_fetch` or `note_write` reports the access, if anything `is_recording`.
 
     Before the program gets a container, `expose` decodes its raw texts. Before a write gets one,
@@ -414,7 +414,8 @@ cdef class Keyspace(GrowingDict):
     # The dict interface
 
     def __contains__(self, key, /):
-        self.tracker.use_key(key)
+        self.tracker.guard.probe(key)
+        self.tracker.expire(key)
         # A read handler no longer sees a key that its `node.check_ttl` has found expired.
         return PyDict_Contains(self, key) and not self.tracker.hides(key)
 
@@ -517,10 +518,14 @@ cdef class Keyspace(GrowingDict):
 
     cdef object hand_out(self, object key, PyObject* found):
         """Unpack the value `found` at `key` for a dict lookup, and report the fetch."""
-        self.tracker.guard.change(key)
+        self.tracker.guard.lend(key)
         if self.tracker.in_write_handler():
             grow_value(self, key, found)
         value = self.unpacked_at(key, found)
+        # Packing differs between nodes, so only the unpacked value may decide.
+        if self.tracker.guard.has_scope() and self.tracker.in_write_handler():
+            if not (is_scalar(<PyObject*> value) or type(value) is bool or is_tagged_scalar(value)):
+                self.tracker.guard.scope.check_fetch(key)
         if self.tracker.in_machine_write() and not is_scalar(<PyObject*> value):
             expose(self, key, value)
             return self.tracker.machine_copies.get(key, value, self.tracker.has_plain_lists)
@@ -680,6 +685,7 @@ cdef class Keyspace(GrowingDict):
 
     def setdefault(self, key, default=None, /):
         """As `dict.setdefault`."""
+        self.tracker.guard.permit(key, "R")
         self.tracker.expire(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:

@@ -64,7 +64,7 @@ cdef class Deadlines(DeadlineTable):
 
     cpdef bint discard(self, object key) except -1:
         """Remove a key's deadline, and return whether it had one."""
-        self.tracker.guard.read(key)
+        self.tracker.guard.probe(key)
         cdef Py_ssize_t number = self.find(<PyObject*> key) if self.arrays.count else -1
         if number < 0:
             return False

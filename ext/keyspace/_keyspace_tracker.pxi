@@ -76,7 +76,7 @@ cdef class KeyTracker:
     cdef dict held_lists  # the lists that it has fetched or assigned in any database, by id
 
     # The parts, each of which has a file of its own.
-    cdef readonly SlotGuard guard  # keeps a handler in its slot
+    cdef readonly KeyGuard guard  # keeps a handler to its slot and its user's keys
     cdef readonly StoredContainers stored  # checks the values of a write handler
     cdef WriteNotes notes  # the keys that it has touched
     cdef ReadCopies read_copies
@@ -93,7 +93,7 @@ cdef class KeyTracker:
     def __cinit__(self):
         self.runner = BUILT_IN_CODE
         self.held_lists = {}
-        self.guard = SlotGuard()
+        self.guard = KeyGuard()
         self.stored = StoredContainers()
         self.notes = WriteNotes()
         self.read_copies = ReadCopies()
@@ -187,11 +187,13 @@ cdef class KeyTracker:
         if self.calls is None:
             self.calls = make_run(node, self.rules().is_in_write_handler)
         cdef Runner outer = self.enter(self.rules().in_call)
-        # A built-in command declares its keys, and `_commands.gate` checks their slot beforehand.
+        # A built-in command declares its keys, and `_commands.gate` checks them beforehand.
         cdef bint was_on = self.guard.switch(False)
+        scope = self.guard.swap_scope(None)
         try:
             return self.calls.perform(words)
         finally:
+            self.guard.swap_scope(scope)
             self.guard.switch(was_on)
             self.leave(outer)
 
@@ -254,7 +256,11 @@ cdef class KeyTracker:
     def drop_expired(self, store, key, /):
         """Make an expired key vanish for `node.check_ttl`: a write removes it, a read hides it."""
         if self.runner_here() == WRITE_HANDLER:
-            store.drop_due(key)
+            scope = self.guard.swap_scope(None)  # a key expires even if the user may only read it
+            try:
+                store.drop_due(key)
+            finally:
+                self.guard.swap_scope(scope)
         elif self.runner_here() == READ_HANDLER:
             if self.read_copies.hidden_keys is None:
                 self.read_copies.hidden_keys = set()
@@ -266,7 +272,7 @@ cdef class KeyTracker:
         return self.runner_here() == READ_HANDLER and key in self.read_copies.hidden_keys
 
     def expire_all(self, /):
-        """Call this before a handler walks all deadlines. Raises CrossSlot with several groups."""
+        """Call this before a handler walks all deadlines. The guard may refuse that."""
         self.use_all_keys()
 
     cdef inline int expire(self, object key) except -1:
@@ -284,12 +290,14 @@ cdef class KeyTracker:
         """
         spared = self.notes.unsettled_deadlines or ()
         cdef Runner outer = self.enter(BUILT_IN_CODE)  # that is no change by the handler
+        scope = self.guard.swap_scope(None)
         try:
             if key is _nothing:
                 self.notes.expiring.catch_up(spared)
             elif key not in spared:
                 self.notes.expiring.remove_if_due(key)
         finally:
+            self.guard.swap_scope(scope)
             self.leave(outer)
         return 0
 
@@ -303,7 +311,7 @@ cdef class KeyTracker:
         return RULES[<int> self.runner_here()].may_change and not self.is_other_thread()
 
     cdef inline int check_change(self, object what) except -1:
-        """Raise RuntimeError or CrossSlot unless the caller may set or remove this key."""
+        """Raise RuntimeError, NoPerm or CrossSlot unless the caller may set or remove this key."""
         if not self.may_change():
             self.refuse(what)
         cdef bint is_command = self.is_applying or self.in_write_handler()

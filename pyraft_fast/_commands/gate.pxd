@@ -43,6 +43,7 @@ cdef class Gate:
     cdef public object clock
     cdef public object startup
     cdef public object router
+    cdef public object scope
     cdef public set keyless
     cdef public dict script_routes
     cdef public object closed

@@ -174,6 +174,7 @@ class Gate:
         self.clock = clock
         self.startup: Startup | None = None
         self.router: RoutingRules | None = None
+        self.scope: Any = None  # an `acl.scope.Scope`, while a signed command runs
         # The router fills these two, so that frequent commands need not ask it again.
         self.keyless: set[str] = set()  # commands that any group runs, except in a script
         self.script_routes: dict[str, Route] = {}  # these serve only the running script's slot
@@ -199,6 +200,11 @@ class Gate:
         self.router = None
         self.script_routes.clear()
         self.keyless.clear()
+
+    def swap_scope(self, scope: Any) -> Any:
+        """Judge nested commands by these rules, and return the former ones."""
+        former, self.scope = self.scope, scope
+        return former
 
     def close(self, error: RaftException) -> None:
         """Refuse the commands that need the cluster with this error, until `reopen`."""
@@ -258,7 +264,7 @@ class Gate:
         # A script in the log runs on every node. If node 2 refused its SET for lack of memory
         # and node 1 did not, their data would differ. So one node's state counts only below.
         if caller.is_nested:
-            return None
+            return None if self.scope is None else self.scope.denial(command.spec, words)
         if self.closed is not None or self.loading or self.paused_until or self.holds_handlers:
             verdict = self._check_availability(caller, command, words)
             if verdict is not None:

@@ -105,6 +105,7 @@ class CommandSpec:
     find_keys: Callable[[Words], list[tuple[str, str]]] | None = None  # if options name more keys
     pattern_option: Callable[[Words], str] | None = None  # finds an option that reads any key
     has_any_key: bool = False  # it uses keys that its arguments do not name
+    lists_names: bool = False  # of keys or channels, so a user's rules filter it; see `acl.scope`
     keyspace: str = ""  # what it does to a whole database; see `_server.groups.slot_checks`
     key_flags: str = "RW update"  # how it changes each key, as in COMMAND INFO
     channels: slice | None = None  # the words that are channels

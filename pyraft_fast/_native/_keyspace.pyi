@@ -39,11 +39,13 @@ MACHINE_ADVICE: Final[str]
 CONTROLS: Final[frozenset[str]]
 
 @final
-class SlotGuard:
+class KeyGuard:
     is_on: Final[bool]
 
     def begin(self, slot: int, on_change: Callable[[Any], None] | None, /) -> None: ...
     def end(self, /) -> None: ...
+    def check_access(self, key: str, access: str, /) -> None: ...
+    def swap_scope(self, scope: Any) -> Any: ...
     def check(self, key: object) -> None: ...
 
 @final
@@ -64,7 +66,7 @@ class ChangeDigest:
 
 @final
 class KeyTracker:
-    guard: Final[SlotGuard]
+    guard: Final[KeyGuard]
     digest: Final[ChangeDigest]
     listeners: Final[KeyListeners]
     is_digesting: Final[bool]

@@ -215,7 +215,7 @@ class Store:
         else:
             main._others.append(self)
             if isinstance(number, int):
-                # With several groups, the guard keeps a handler to the keys of one hash slot. That
+                # The guard keeps a handler to its user's keys, and to those of one hash slot. That
                 # must hold in every database that it can use.
                 self.tracker.share_guard(main.tracker)
             self.databases = main.databases

@@ -128,14 +128,18 @@ class MachineCommand:
         methods = self._methods.values()
         transaction = self._transaction
         switch = self._switch
+        # A restricted user's handler may call these two functions without passing the gate.
+        check_access, machine = transaction.tracker.guard.check_access, self._lineage.name
 
         def write(node: Any, words: Words) -> Any:
             # A plain read handler could fetch this function from the handler table and call it.
             # That would change only one node, so it raises here.
             transaction.tracker.check_write(method.name)
+            check_access(machine, "W")
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:
+            check_access(machine, "R")
             return switch.read(words)
 
         handler = write if method.is_write else read

@@ -123,7 +123,7 @@ def test_a_node_with_another_setting_is_repaired_until_the_handler_is_suspended(
     assert leader.info()["raft_commands_suspended"] == ""
     ask(leader, "PAY", "c")
     eventually(lambda: leader.info()["raft_commands_suspended"] == "pay")
-    assert f"on node {odd.nid}" in leader.info()["raft_last_repair"]
+    assert f"on node {odd.nid}" in leader.info("details")["raft_last_repair"]
     odd.stop()
     odd.env = {}
     odd.start()

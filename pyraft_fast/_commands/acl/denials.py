@@ -11,7 +11,7 @@ TOGETHER_SECONDS: Final = 60.0  # identical refusals within this time share an e
 NAME_CHARS_MAX: Final = 1024
 PASSWORD: Final = 0  # a reason in addition to those in `Denial.about`
 REASONS: Final = {PASSWORD: "auth", COMMAND: "command", KEY: "key", CHANNEL: "channel"}
-TOPLEVEL, MULTI, SCRIPT = "toplevel", "multi", "lua"  # where it happened
+TOPLEVEL, MULTI, SCRIPT, HANDLER = "toplevel", "multi", "lua", "handler"  # where it happened
 
 
 class DenialEntry:

@@ -57,7 +57,7 @@ def denial_in_script(users: Users, user: User, level: int, words: Words) -> Raft
     spec = built_in(words)
     denial = user.denial(spec, words)
     if denial is not None:
-        users.on_denied(user, denial)
+        users.denied_to_script(user.name, denial)
         return refused_in_script(denial, user.name, level)
     option = spec.pattern_option and spec.pattern_option(words)
     if option and not user.may_read_all(spec, words):

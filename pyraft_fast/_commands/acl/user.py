@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import USER_CHARS_MAX
-from pyraft_fast._commands.spec import BOTH, CHANGES, READS, CommandSpec
-from pyraft_fast._store.words import Words, glob, raw
+from pyraft_fast._commands.spec import BOTH, CHANGES, READS, SPECS, CommandSpec, built_in
+from pyraft_fast._store.words import Words, glob, raw, text
 from pyraft_fast.errors import CommandError
 
 ALL: Final = "@all"
@@ -58,6 +58,13 @@ class Denial(NamedTuple):
 def knows_all(sign: str, name: str) -> str:
     """Accept any name. Used for rules that have already been validated."""
     return ""
+
+
+def key_text(key: object) -> str:
+    """The name by which patterns judge a key. A handler may also use bytes, numbers and enums."""
+    if isinstance(key, str):
+        return str.__str__(key)
+    return text(key) if isinstance(key, bytes) else str(key)
 
 
 class Rules:
@@ -156,7 +163,7 @@ class Rules:
 
     def denial(self, spec: CommandSpec, words: Words) -> Denial | None:
         """Return why this set refuses a command, or None if it allows it."""
-        if not self._may_run(spec, words):
+        if not self.may_call(spec, words):
             return Denial(COMMAND, 0, spec.name)
         if self.keys is not None:
             if spec.has_any_key and not self.may_use_all(BOTH):
@@ -170,7 +177,8 @@ class Rules:
                     return Denial(CHANNEL, at, channel)
         return None
 
-    def _may_run(self, spec: CommandSpec, words: Words) -> bool:
+    def may_call(self, spec: CommandSpec, words: Words) -> bool:
+        """Whether the rules for commands allow a call."""
         if spec.before_auth:
             return True
         if not spec.parent and len(words) > 1:
@@ -286,14 +294,15 @@ class User:
     """A user, new or parsed from `encode`. Instances are shared, so change only a fresh copy."""
 
     __slots__ = (
-        "has_no_password", "is_on", "name", "own", "passwords", "payload", "plans", "selectors",
-        "signature",
+        "_visible", "has_no_password", "is_on", "name", "own", "passwords", "payload", "plans",
+        "selectors", "signature",
     )  # fmt: skip
 
     def __init__(self, name: str, text: str = "") -> None:
         self.name = name
         self.plans: Any = None  # cached fast checks; see `plans`
         self.signature = ""  # cached; see `run_as`
+        self._visible: list[Fits] | None = None  # cached; see `may_see`
         self._clear()
         self.payload = ""
         for rule in text.split("\n") if text else ():
@@ -326,6 +335,12 @@ class User:
     def allows_all(self) -> bool:
         """Whether this user is unrestricted."""
         return self.own.allows_all
+
+    @property
+    def may_see_all_data(self) -> bool:
+        """Whether the user may read every key, one by one or in a backup."""
+        calls = ["get", "*"], ["raft.backup"]
+        return any(self.may_read_all(built_in(words), words) for words in calls)
 
     def change(self, rule: str, knows: Knows) -> None:
         """Apply a rule. If it is invalid, change nothing and raise CommandError."""
@@ -401,6 +416,24 @@ class User:
             found = rules.denial(spec, words)
             worst = None if found is None else max(worst, found, key=lambda one: one[:2])
         return worst
+
+    def sets_for(self, spec: CommandSpec, words: Words) -> list[Rules]:
+        """The sets of rules that allow a command, leaving its keys and channels aside."""
+        return [rules for rules in (self.own, *self.selectors) if rules.may_call(spec, words)]
+
+    def may_see(self, key: object) -> bool:
+        """Whether the user may be told that a key has changed.
+
+        A selector that allows only the program's commands does not count. Its keys are theirs.
+        """
+        if self._visible is None:
+            self._visible = []
+            for rules in (self.own, *self.selectors):
+                if any(map(rules.may_run, SPECS.values())):
+                    tests = rules.fits_for(READS)
+                    self._visible += [lambda name: True] if tests is None else tests
+        name = key_text(key)
+        return any(fits(name) for fits in self._visible)
 
     def may_read_all(self, spec: CommandSpec, words: Words) -> bool:
         """Whether a single set of rules allows both the command and reading every key."""

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._base.limits import USERS_CHARS_MAX, USERS_MAX
-from pyraft_fast._commands.acl.denials import Denials
+from pyraft_fast._commands.acl.denials import HANDLER, SCRIPT, Denials
 from pyraft_fast._commands.acl.user import Denial, User, hash_of, knows_all
 from pyraft_fast._commands.spec import built_in
 from pyraft_fast._config.passwords import passwords_in, trim
@@ -43,6 +43,7 @@ class Users:
     __slots__ = (
         "_chars",
         "_databases",
+        "_on_denied",
         "_pinned",
         "_read",
         "are_current",
@@ -51,7 +52,6 @@ class Users:
         "denials",
         "known",
         "on_change",
-        "on_denied",
         "own_hashes",
         "own_password",
         "propose",
@@ -72,7 +72,7 @@ class Users:
         self.are_current = threading.Event()  # clear while the node catches up with the log
         self.are_current.set()
         self.denials = Denials()
-        self.on_denied: Callable[[User, Denial], None] = nobody  # when a script is refused
+        self._on_denied: Callable[[str, str, Denial], None] = nobody
         self.on_change: Callable[[str], None] = nobody  # gets the user's name, or "" for all users
         # Without a log, changes apply immediately.
         self.propose: Callable[[list[Any]], Future] = self._apply_now
@@ -86,10 +86,17 @@ class Users:
         self.catch_up = catch_up
 
     def attach_clients(
-        self, *, on_change: Callable[[str], None], on_denied: Callable[[User, Denial], None]
+        self, *, on_change: Callable[[str], None], on_denied: Callable[[str, str, Denial], None]
     ) -> None:
+        """`on_denied` gets the context for ACL LOG, the user's name and the reason."""
         self.on_change = on_change
-        self.on_denied = on_denied
+        self._on_denied = on_denied
+
+    def denied_to_script(self, name: str, denial: Denial) -> None:
+        self._on_denied(SCRIPT, name, denial)
+
+    def denied_to_handler(self, name: str, denial: Denial) -> None:
+        self._on_denied(HANDLER, name, denial)
 
     # In the log
 

@@ -187,7 +187,7 @@ SUBCOMMANDS: Final = (
     sub("COUNTKEYSINSLOT slot", "Counts the keys of a slot.", _count_keys),
     sub("HELP", "Lists the subcommands.", _help),
     # Only a cluster of several groups has the rest; see `_server.groups.commands`.
-    sub("GETKEYSINSLOT slot count", "Lists the keys of a slot."),
+    sub("GETKEYSINSLOT slot count", "Lists the keys of a slot.", lists_names=True),
     sub("MIGRATESLOTS [argument ...]", "Moves slots to another group.", acl=ADMIN),
     sub("GETSLOTMIGRATIONS", "Lists recent moves of slots.", acl=ADMIN),
     sub("CANCELSLOTMIGRATIONS", "Cancels this group's moves.", acl=ADMIN),

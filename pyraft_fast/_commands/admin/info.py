@@ -41,6 +41,9 @@ are:
 - wal: a dict of plain values, shown as wal_<name>.
 - command_stats: call statistics by command. other_stats covers calls that reached no handler; see
   `_server.dispatch.command_stats`.
+
+A few texts may quote keys and values, which exporters would pass on. Only the section `details` has
+them. It must be asked for by name, and by a user who may see all data.
 """
 
 import os
@@ -56,6 +59,7 @@ from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._output.public_figures import SUMMARIES, public_figures
 from pyraft_fast._output.statistics import (
     CommandCounts,
     Histogram,
@@ -136,6 +140,7 @@ Fields = Sequence[tuple[str, object]]  # the names and values of a section
     acl="dangerous",
     harmless=True,
     inline=True,
+    lists_names=True,
 )
 def do_info(node: AdminHost, words: Words) -> Verbatim:
     wanted = {str(word).lower() for word in words[1:]} or {"default"}
@@ -144,10 +149,13 @@ def do_info(node: AdminHost, words: Words) -> Verbatim:
     elif "default" in wanted:
         wanted |= SECTIONS.keys() - ON_DEMAND
     info = node.info_fields()
+    public = public_figures(info)
+    sections = {name: build(node, public) for name, build in SECTIONS.items() if name in wanted}
+    if "details" in wanted and node.command_gate.scope is None:
+        sections["details"] = [(f"raft_{name}", info.get(name, "")) for name in SUMMARIES]
     parts = [
-        f"# {_title(name)}\r\n" + "".join(_line(*field) for field in build(node, info))
-        for name, build in SECTIONS.items()
-        if name in wanted
+        f"# {_title(name)}\r\n" + "".join(_line(*field) for field in fields)
+        for name, fields in sections.items()
     ]
     return Verbatim("\r\n".join(parts))
 

@@ -125,13 +125,20 @@ def do_type(context: Context, words: Words) -> Status:
     complexity=ALL_KEYS,
     price=costs.keyspace,
     keyspace="list",
+    lists_names=True,
 )
 def do_keys(context: Context, words: Words) -> list[str]:
     keys = context.store.live_keys()
     if words[1] != "*":
         matches = glob(words[1])
         keys = [key for key in keys if matches(key)]
-    return _as_texts(context.store, keys)
+    return _as_texts(context.store, readable(context, keys))
+
+
+def readable(context: Context, keys: list[Any]) -> list[Any]:
+    """Leave out the keys that the user of the running command may not read."""
+    scope = context.command_gate.scope
+    return keys if scope is None else list(filter(scope.may_read, keys))
 
 
 def _as_texts(store: Store, keys: list[Any]) -> list[Any]:
@@ -158,17 +165,22 @@ def do_dbsize(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "RANDOMKEY", "1.0.0", "Returns a random key.", price=costs.random_pick, keyspace="sample"
+    "RANDOMKEY",
+    "1.0.0",
+    "Returns a random key.",
+    price=costs.random_pick,
+    keyspace="sample",
+    lists_names=True,
 )
 def do_randomkey(context: Context, words: Words) -> object:
     alone(words)
     store = context.store
     for _ in range(_TRIES if store.data else 0):
         key = pick_key(context, store.data)
-        if store.is_live(key):
+        if readable(context, [key]) and store.is_live(key):
             return _as_texts(store, [key])[0]
-    # The database is empty, or nearly all keys have expired.
-    keys = _as_texts(store, store.live_keys())
+    # The database is empty, or nearly all keys have expired or belong to other users.
+    keys = _as_texts(store, readable(context, store.live_keys()))
     return keys[int(context.random.random() * len(keys))] if keys else None
 
 
@@ -363,6 +375,7 @@ def do_flushall(context: Context, words: Words) -> bool:
     complexity=ITERATION,
     price=costs.page,
     keyspace="page",
+    lists_names=True,
 )
 def do_scan(context: Context, words: Words) -> list[object]:
     store = context.store
@@ -373,7 +386,7 @@ def do_scan(context: Context, words: Words) -> list[object]:
     if pattern != "*":
         matches = glob(pattern)
         keys = [key for key in keys if matches(key)]
-    found = [key for key in keys if store.has(key)]
+    found = [key for key in readable(context, list(keys)) if store.has(key)]
     if kind is not None:
         found = [key for key in found if _name_of(store.kind(key)) == kind]
     return [str(after), _as_texts(store, found)]

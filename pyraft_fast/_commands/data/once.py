@@ -49,6 +49,7 @@ from pyraft_fast._commands.envelope import (
     session_of,
     with_deadline,
 )
+from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._native._resp import encode
 from pyraft_fast._store.agreement import Agreement, unpinned
@@ -269,7 +270,7 @@ class Once:
         known = self._known.get(word)
         if known is not None:
             return known
-        name = unpinned(str(word).lower())
+        name = unpinned(unsigned(word).lower())
         ours = SPECS.get(name)
         if is_programs(agreement, name):
             limits = 0, sys.maxsize
@@ -354,7 +355,7 @@ def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:
 @lru_cache(maxsize=SPELLINGS_MAX)
 def _source(command: object) -> SimpleNamespace:
     """The handler that an error names if its answer cannot be encoded."""
-    return SimpleNamespace(name=unpinned(str(command).lower()), write=True)
+    return SimpleNamespace(name=unpinned(unsigned(command).lower()), write=True)
 
 
 def _encoded(value: object, command: object) -> bytes:

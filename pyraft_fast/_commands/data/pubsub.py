@@ -103,10 +103,11 @@ def _count(context: Context, query: Query, answer: Callable[[Mapping[str, int]],
 
 
 SUBCOMMANDS: Final = (
-    sub("CHANNELS [pattern]", "Lists channels that have subscribers."),
+    sub("CHANNELS [pattern]", "Lists channels that have subscribers.", lists_names=True),
     sub("NUMPAT", "Counts the patterns that have subscribers."),
     sub("NUMSUB [channel ...]", "Counts the subscribers of channels."),
-    sub("SHARDCHANNELS [pattern]", "Lists sharded channels that have subscribers."),
+    sub("SHARDCHANNELS [pattern]", "Lists sharded channels that have subscribers.",
+        lists_names=True),
     sub("SHARDNUMSUB [channel ...]", "Counts the subscribers of sharded channels."),
     sub("HELP", "Lists the subcommands.", acl=""),
 )  # fmt: skip
@@ -125,7 +126,12 @@ def do_pubsub(context: Context, words: Words) -> object:
     kind = SHARDED if name.startswith("SHARD") else NAMED
     names = [str(word) for word in words[2:]]
     if name in ("CHANNELS", "SHARDCHANNELS") and count <= 3:
-        return _count(context, Query(kind, names[0] if names else "*", None), list)
+        scope = context.command_gate.scope
+
+        def heard(counts: Mapping[str, int]) -> list[str]:
+            return [channel for channel in counts if scope is None or scope.may_hear(channel)]
+
+        return _count(context, Query(kind, names[0] if names else "*", None), heard)
     if name in ("NUMSUB", "SHARDNUMSUB"):
 
         def pairs(counts: Mapping[str, int]) -> list[object]:

@@ -6,7 +6,7 @@ from pyraft_fast.errors import CommandError, RaftException
 
 
 class HandlerCaller(Caller):
-    """The user's permissions were checked for the handler itself, and do not apply inside it."""
+    """Its user's rules for commands do not apply. Those for keys are the gate's `scope`."""
 
     def __init__(self, may_write: bool) -> None:
         super().__init__(is_nested=True)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.run_as import may_call
+from pyraft_fast._commands.acl.scope import Scope, run_in_scope, scope_signature
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data import pubsub
@@ -23,8 +24,9 @@ from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.lua.caller import UNKNOWN, ScriptCaller
 from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
-from pyraft_fast._commands.spec import READ, CommandSpec, level_of
+from pyraft_fast._commands.spec import READ, CommandSpec, Source, level_of
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._runtime.compiled import mypyc_attr
 from pyraft_fast._store import rules
 from pyraft_fast._store.selection import run_in_other_database, select
@@ -38,6 +40,8 @@ from pyraft_fast.protocol.replies import Status
 
 _WRITER: Final = ScriptCaller(may_write=True)
 _READER: Final = ScriptCaller(may_write=False)
+# It tells a handler's scope where the key is.
+_USAGE: Final = CommandSpec("memory|usage", source=Source.BUILT_IN, keys=Keys(2, 2, 1), access="")
 _EXACT_INT_MAX: Final = 2**53  # in a Lua number
 _WAIT: Final[type] = Wait  # mypyc looks an imported name up at each use
 
@@ -154,6 +158,16 @@ class ScriptRun(ReplyJournal):
         self._charge(command, scans.steps)
         return reply
 
+    def _in_scope_of(
+        self, user: User, spec: CommandSpec, words: list[str], function: Handler
+    ) -> Handler:
+        """Make a command that lists keys leave out those that the user may not read."""
+        signature = scope_signature(user, spec, words)
+        if not signature or not entry_allows(rules.SCOPED_KEYS):
+            return function
+        scope = Scope(signature, self._store.databases.users.denied_to_script)
+        return functools.partial(run_in_scope, self._context, scope, False, function)
+
     def _run(self, command: ScriptCommand, words: list[str]) -> object:
         if command.is_outcome and self.level >= rules.DIGESTED_BYTES:
             self._store.outcome.add_words(words)
@@ -166,6 +180,8 @@ class ScriptRun(ReplyJournal):
         function = command.function
         if command.pages and self._may_write:
             function = self._scan
+        if self._user is not None and command.spec.lists_names:
+            function = self._in_scope_of(self._user, command.spec, words, function)
         if self._has_subscribers:
             function = self._store.changes.with_events(command.spec, function)
         if self._tracks_uses:  # many scripts build their keys instead of naming them in KEYS
@@ -261,7 +277,7 @@ def _callable() -> list[CommandSpec]:
         *(_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None),
         CommandSpec("ping", _do_ping, READ, 0, 1),
         CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),
-        CommandSpec("memory", memory_usage, READ, 1, level=3),
+        CommandSpec("memory", memory_usage, READ, 1, level=3, subcommands={"usage": _USAGE}),
         CommandSpec("time", _do_time, READ),
         CommandSpec("select", lambda _, words: Status("OK"), READ, 1, 1),  # see `ScriptRun`
         *(

@@ -91,8 +91,11 @@ class Channels:
         self.clients: Final[dict[Any, Any]] = {}  # a `Subscriber` for each subscribed connection
         self.is_current = False  # this node has caught up with the others since it started
         self.is_only_member = False  # of its cluster, as of the entry that was applied last
-        # Messages that local clients published while a SUBSCRIBE awaited its confirmation
-        self.held: Final[dict[Any, list[tuple[str, object, bool]]]] = {}
+        # Messages that local clients published while a SUBSCRIBE awaited its confirmation: the
+        # channel, the text, whether it is sharded, and the key of a keyspace event or else None.
+        self.held: Final[dict[Any, list[tuple[str, object, bool, object]]]] = {}
+        # For each subscriber with a restricted user, whether it may hear of a key.
+        self._screens: dict[ChannelListener, Callable[[object], bool]] = {}
         self.broadcaster: Broadcaster = DirectBroadcaster()
         self.forward: Callable[[str, str], None] | None = None  # passes a PUBLISH to other groups
         self.census: Any = None  # `Census`, where the node runs in a cluster
@@ -160,20 +163,38 @@ class Channels:
         if had_subscribers != self.has_event_subscribers:
             self.on_events()
 
-    def publish(self, channel: str, text: object) -> int:
-        """Deliver a message, and return the number of matching subscriptions."""
+    def screen(self, listener: ChannelListener, may_see: Callable[[object], bool] | None) -> None:
+        """Give a listener the keyspace events of only these keys, or with None of all."""
+        if may_see is None:
+            self._screens.pop(listener, None)
+        else:
+            self._screens[listener] = may_see
+
+    def _screened(self, listeners: Listeners, key: object) -> Listeners:
+        """The listeners that may hear of a key. If all may, it is the same dict."""
+        screens = self._screens
+        if key is None or not screens:
+            return listeners
+        allowed = [one for one in listeners if one not in screens or screens[one](key)]
+        return listeners if len(allowed) == len(listeners) else dict.fromkeys(allowed)
+
+    def publish(self, channel: str, text: object, key: object = None) -> int:
+        """Deliver a message, and return the number of matching subscriptions.
+
+        A keyspace event has the `key` that it is about.
+        """
         if self.held:
-            self._hold(channel, text, False)
+            self._hold(channel, text, False, key)
         count = 0
         named = self.of[NAMED].get(channel)
         if named is not None:
-            self.broadcaster.broadcast(named, PubSubMessage("message", channel, text))
+            message = PubSubMessage("message", channel, text)
+            self.broadcaster.broadcast(self._screened(named, key), message)
             count = len(named)
         for pattern, listeners in self.of[PATTERN].items():
             if fits(pattern, channel):
-                self.broadcaster.broadcast(
-                    listeners, PubSubMessage("pmessage", pattern, channel, text)
-                )
+                message = PubSubMessage("pmessage", pattern, channel, text)
+                self.broadcaster.broadcast(self._screened(listeners, key), message)
                 count += len(listeners)
         return count
 
@@ -189,18 +210,18 @@ class Channels:
     def publish_sharded(self, channel: str, text: object) -> int:
         """Like `publish`, for sharded channels, which have no patterns."""
         if self.held:
-            self._hold(channel, text, True)
+            self._hold(channel, text, True, None)
         listeners = self.of[SHARDED].get(channel)
         if listeners is None:
             return 0
         self.broadcaster.broadcast(listeners, PubSubMessage("smessage", channel, text))
         return len(listeners)
 
-    def _hold(self, channel: str, text: object, is_sharded: bool) -> None:
+    def _hold(self, channel: str, text: object, is_sharded: bool, key: object) -> None:
         if self.broadcaster.is_own():
             for messages in self.held.values():
                 if len(messages) <= HELD_MESSAGES_MAX:
-                    messages.append((channel, text, is_sharded))
+                    messages.append((channel, text, is_sharded, key))
 
 
 def fits(pattern: str, channel: str) -> bool:

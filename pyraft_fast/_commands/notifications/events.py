@@ -472,6 +472,6 @@ class KeyspaceEvents:
         if kind not in self._wanted:
             return
         if "K" in self._wanted:
-            self._channels.publish(f"__keyspace@{database}__:{key}", name)
+            self._channels.publish(f"__keyspace@{database}__:{key}", name, key)
         if "E" in self._wanted:
-            self._channels.publish(f"__keyevent@{database}__:{name}", str(key))
+            self._channels.publish(f"__keyevent@{database}__:{name}", str(key), key)

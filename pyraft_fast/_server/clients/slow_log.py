@@ -10,6 +10,7 @@ import time
 from collections import deque
 from typing import Final, NamedTuple
 
+from pyraft_fast._commands.signed_names import without_signature
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.clients.redaction import (
     SecretParameters,
@@ -70,7 +71,7 @@ class SlowLog:
         if took_ns >= self._log_ns:
             client = getattr(requester, "connection", requester)  # a transaction names its client
             info = getattr(client, "info", None)  # only a connection has it
-            words = without_secret_arguments(words, self._secrets)
+            words = without_secret_arguments(without_signature(words), self._secrets)
             self.commands.append(
                 SlowLogEntry(
                     self._count,

@@ -121,6 +121,7 @@ class BoundCommand(Signature):
         command.read = True
         command.target = self.target
         command.spec = self.spec
+        command.is_internal = self.is_internal
         command.has_subcommands = self.has_subcommands
         command.has_price = self.has_price
         return command

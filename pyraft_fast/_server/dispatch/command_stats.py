@@ -9,6 +9,7 @@ A run that the coarse clock shows to be long is always recorded, and stands only
 Otherwise the sum for a command of 0.2 s would stand still for 63 runs, and then jump by 12.8 s.
 """
 
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -23,6 +24,7 @@ NEVER_NS: Final = 1 << 62  # a threshold that no run reaches
 TICK_NS: Final = 10_000_000  # the longest step of the coarse clock, `tick_ns`
 CODES_MAX: Final = 128  # distinct error codes; programs can invent their own
 ERROR_LENGTH_MAX: Final = 300
+CODE: Final = re.compile("[A-Z][A-Z0-9_-]*")
 STEPS: Final = 4  # buckets per power of two
 
 
@@ -105,6 +107,9 @@ class CommandStats:
             self.latest_error = text[:ERROR_LENGTH_MAX]
             self.is_latest_intended = is_answer
         code = str(error.code or text.partition(" ")[0])[:32]
+        # Monitoring shows the codes. A script's error may lack one, and begin with a key or value.
+        if code not in self.errors and not CODE.fullmatch(code):
+            code = "ERR"
         if code in self.errors or len(self.errors) < CODES_MAX:
             self.errors[code] = self.errors.get(code, 0) + count
 

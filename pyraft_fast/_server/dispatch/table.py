@@ -15,6 +15,8 @@ command.
 A *data handler* is a program's read or write. With several groups, it is *confined*: it may use
 only keys in the slot of its arguments. A slot may move while a command waits, so the command checks
 its slot again as it runs.
+
+A *signed* name finds a variant of its command that stays within one user's keys (`acl.scope`).
 """
 
 from collections.abc import Callable
@@ -22,10 +24,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._base.limits import USER_CHARS_MAX
+from pyraft_fast._commands.acl.scope import scoped
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
+from pyraft_fast._commands.signed_names import split_name
 from pyraft_fast._commands.spec import (
     LOCAL,
     SPECS,
@@ -59,7 +64,7 @@ from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.copies import copy_small
 from pyraft_fast._store.databases import name_in
 from pyraft_fast._store.handler_warnings import OTHER_DATABASE
-from pyraft_fast._store.rules import GROUPED_HANDLERS
+from pyraft_fast._store.rules import GROUPED_HANDLERS, SCOPED_KEYS
 from pyraft_fast._store.selection import within
 from pyraft_fast._store.targets import (
     NOWHERE,
@@ -75,6 +80,7 @@ from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.worker.worker import Worker
 
 SPELLINGS_MAX: Final = 4096  # per cache, since clients can mix upper and lower case at will
+SPELLING_CHARS_MAX: Final = 4096  # a longer name of a new call is looked up each time
 
 
 class DispatchTable:
@@ -159,7 +165,7 @@ class DispatchTable:
         # A connection command wins over a program's handler of that name, unless it `gives_way`.
         if command is None or (command.spec.gives_way and self._is_replaced(low)):
             command = self.find_at(target, name)
-        if command is not None and command.refusal is None:
+        if command is not None and command.refusal is None and len(name) <= SPELLING_CHARS_MAX:
             self._cache(self.known_at(target), name, command, version)
         return command
 
@@ -189,7 +195,7 @@ class DispatchTable:
         command = known.get(name) if known is not None else None
         return command or self._resolve(target, name)
 
-    def _resolve(self, target: int, name: str) -> BoundCommand | None:
+    def _resolve(self, target: int, spelling: str) -> BoundCommand | None:
         """Build and cache the command for new calls.
 
         Refusals are not cached. Some depend on the other nodes' reports, and so can end without any
@@ -197,7 +203,10 @@ class DispatchTable:
         """
         version, level = self.version, self._host.store.level
         worker = table_offset_of(target)
+        name, signature = split_name(spelling)
         spec = self._spec(worker, name)
+        if signature and not (spec is not None and _takes_signature(spec, signature, level)):
+            return None
         if spec is None:
             error = self._versions.elsewhere(worker, name)  # TRYAGAIN, if other nodes have it
             return None if error is None else self._refusing(name, error)
@@ -219,6 +228,8 @@ class DispatchTable:
         # Old levels treat a program's wrapper as the built-in command that it wraps.
         spec = as_bound_at(spec, level)
         spec = confined_for_calls(self.router, spec, worker)
+        if signature:
+            spec = scoped(self._host, spec, signature)
 
         # In a sharded cluster, a program's write must declare its keys, which choose its group.
         is_grouped = self.router.state is not None and spec.logged and is_data_handler(spec)
@@ -236,7 +247,8 @@ class DispatchTable:
             self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, database_of(target))
 
         command = self._for_calls(spec, target if spec.follows_select else worker)
-        self._cache(self._calls_by_target.setdefault(target, {}), name, command, version)
+        if len(spelling) <= SPELLING_CHARS_MAX:
+            self._cache(self._calls_by_target.setdefault(target, {}), spelling, command, version)
         return command
 
     def _for_calls(self, spec: CommandSpec, target: int) -> BoundCommand:
@@ -300,15 +312,16 @@ class DispatchTable:
         if error is not None:
             raise error
 
-    def find_logged(self, target: int, name: object) -> BoundCommand | None:
+    def find_logged(self, target: int, spelling: object) -> BoundCommand | None:
         """Look up a command from the log. Returns None if this node lacks it."""
-        if not isinstance(name, str):
+        if not isinstance(spelling, str):
             return None
         # For target 0, the applier looks into `logged` itself before it calls this.
-        if target and (known := self._logged_by_target.get((target, name))) is not None:
+        if target and (known := self._logged_by_target.get((target, spelling))) is not None:
             return known
 
         version = self.version
+        name, signature = split_name(spelling)
         spec = self._logged_spec(table_offset_of(target), name)
         if spec is None:
             return None
@@ -319,6 +332,8 @@ class DispatchTable:
         ):
             return self._refusing(name, refusal)
         spec = confined_for_log(self.router, spec, table_offset_of(target))
+        if signature:
+            spec = scoped(self._host, spec, signature)
 
         # This name goes into the digests that nodes compare, so it must be the same on all of them.
         shown = name_in(name.lower(), database_of(target)) if database_of(target) else spec.name
@@ -349,9 +364,9 @@ class DispatchTable:
         self._count(command, name.lower() if database_of(target) else shown)
         # Other system commands, and those of further handler tables, are looked up each time.
         if database_of(target) or (target == SYSTEM_TARGET and name in (WATCH, EXEC)):
-            self._cache(self._logged_by_target, (target, name), command, version)
+            self._cache(self._logged_by_target, (target, spelling), command, version)
         elif not target:
-            self._cache(self.logged, name, command, version)
+            self._cache(self.logged, spelling, command, version)
         return command
 
     def is_machine_write(self, name: str) -> bool:
@@ -531,6 +546,13 @@ class DispatchTable:
         self.logged.clear()
         self._logged_by_target.clear()
         self.digested.clear()
+
+
+def _takes_signature(spec: CommandSpec, signature: str, level: int) -> bool:
+    """Whether a new call may be signed. Any client can have a name looked up."""
+    if spec.machine or spec.is_envelope or len(signature) > 2 * USER_CHARS_MAX:
+        return False
+    return not spec.logged or level >= SCOPED_KEYS
 
 
 def _with_text(spec: CommandSpec, run: Handler) -> Handler:

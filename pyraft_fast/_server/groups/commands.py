@@ -144,7 +144,8 @@ class GroupCommands:
         count = integer(words[3])
         if count < 0:
             raise CommandError("Invalid slot or number of keys")
-        return self._keys(words[2])[:count]
+        keys, scope = self._keys(words[2]), self._router.gate.scope
+        return (keys if scope is None else list(filter(scope.may_read, keys)))[:count]
 
     def _group_of(self, node_id: object) -> int:
         group = self._router.topology.group_of(str(node_id))

@@ -13,6 +13,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
 from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature, Verdict
 from pyraft_fast._commands.handlers.key_layouts import agreed_layout, is_data_handler, keys_at
+from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, Route, slot_of
@@ -226,7 +227,7 @@ class Router:
 
     def slot_of_write(self, words: Words) -> int:
         """The slot of any write, as the log would find it now."""
-        name = str(words[0]).lower()
+        name = unsigned(words[0]).lower()
         route = self._handler_route(keys_at(agreed_layout(self.store.agreement, name)))
         return self.slot(name, words) if route is None else route.slot(words)
 

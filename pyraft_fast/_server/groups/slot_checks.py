@@ -4,6 +4,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._commands.data.keys import readable
 from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
 from pyraft_fast._commands.handlers.key_layouts import (
     agreed_layout,
@@ -11,6 +12,7 @@ from pyraft_fast._commands.handlers.key_layouts import (
     keys_at,
     layout_of,
 )
+from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._commands.spec import WRITE, CommandSpec, not_in_groups
 from pyraft_fast._native._routing import NO_SLOT, RoutedHandler, keys_in, slot_of
 from pyraft_fast._server.groups import keys
@@ -48,7 +50,7 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
 
     def once(context: Context, words: Words) -> object:
         wrapped = inner_command(words)
-        inner_name = str(wrapped[0]).lower() if wrapped else ""
+        inner_name = unsigned(wrapped[0]).lower() if wrapped else ""
         store = router.store
         if inner_name in store.agreement.commands and store.level >= GROUPED_HANDLERS:
             _check_handler_once(router, inner_name, words)
@@ -185,7 +187,7 @@ def _randomkey(router: Router, run: Handler, context: Context, words: Words) -> 
         key = run(context, words)
         if key is None or _visible(router, [key]):
             return key
-    return next(iter(_visible(router, context.store.live_keys())), None)
+    return next(iter(_visible(router, readable(context, context.store.live_keys()))), None)
 
 
 _BY_KEYSPACE: Final = {

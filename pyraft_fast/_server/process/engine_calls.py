@@ -22,9 +22,11 @@ from typing import Any, Final, Protocol
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.program import too_many_calls
+from pyraft_fast._commands.acl.scope import run_in_scope
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.machine_call import copy_command
+from pyraft_fast._commands.spec import Source
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients.program.calls import Call
@@ -232,10 +234,14 @@ class EngineCalls:
         verdict = service.front.gate.admit(
             HANDLER, None if command is None else command.whole, call.words
         )
+        scope = service.front.gate.scope  # the rules of the handler's user, if it is restricted
         if verdict is not None:
             call.finish(verdict)
         elif not command.whole.write:  # runs inside the calling handler
-            value = decode_raw(command.perform(self._host, call.words))
+            run = command.perform
+            if scope is not None and command.spec.source is not Source.HANDLER:
+                run = partial(run_in_scope, self._host, scope, False, run)
+            value = decode_raw(run(self._host, call.words))
             # Copy the result, so that the handler cannot change stored data through it. Old
             # agreement levels did not, and their logs must replay as they ran.
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
@@ -252,6 +258,8 @@ class EngineCalls:
                     "its function if that is deterministic, or do it from another thread"
                 )
             )
+        elif scope is not None and command.whole.runs_program and not command.is_machine:
+            call.finish(scope.refusal_of(command.name))  # it would run later, without the rules
         else:
             service.call(call)
 

@@ -23,6 +23,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
+from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._native import _entry
 from pyraft_fast._output.development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
 from pyraft_fast._server.state import ReplicaState
@@ -63,11 +64,11 @@ def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Handl
             # `words[2]` lists the transaction's writes. Outside database 0, each has its target
             # before its name.
             names = [write[1] if isinstance(write[0], int) else write[0] for write in words[2]]
-            keys = [key_of(0, str(name).lower()) for name in names]
+            keys = [key_of(0, unsigned(name).lower()) for name in names]
         elif is_wrapped(words):
-            keys = [key_of(0, str(inner_name(words)).lower())]
+            keys = [key_of(0, unsigned(inner_name(words)).lower())]
         else:
-            keys = [key_of(table_offset_of(target), str(words[0]).lower())]
+            keys = [key_of(table_offset_of(target), unsigned(words[0]).lower())]
         for key in keys:
             if key in foreign:
                 raise lacking(index, key, foreign[key])

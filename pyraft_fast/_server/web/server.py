@@ -8,7 +8,7 @@ If other hosts can reach the port, the page and the metrics need a user who may 
 Probes are open to everybody and answer with a single line. The state of a machine is stored data,
 so it needs a user who may read it, wherever the request comes from. So do Redis keys. Error
 messages and slow commands may quote data and arguments, so they need a user who may read the slow
-log. No other route gets them (`public`).
+log. No other route gets them (`public_figures`).
 """
 
 import asyncio
@@ -36,11 +36,11 @@ from pyraft_fast._base.limits import (
 )
 from pyraft_fast._config.address import is_loopback
 from pyraft_fast._ipc.loop import soon, value_of
+from pyraft_fast._output.public_figures import public_figures
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
 from pyraft_fast._server.web.key_search import PAGE_KEYS, find_keys
 from pyraft_fast._server.web.metrics import expose
 from pyraft_fast._server.web.processes import usage_of
-from pyraft_fast._server.web.public import public_figures
 from pyraft_fast._server.web.view import errors_of, status_of
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.future import Future

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from pyraft_fast._output.public_figures import SUMMARIES
 from pyraft_fast._output.redaction import REDACTED, without_secret_values
 from pyraft_fast._output.statistics import (
     Histogram,
@@ -13,7 +14,6 @@ from pyraft_fast._server.web.health import Health, health_of
 from pyraft_fast._server.web.history import SampleHistory
 from pyraft_fast._server.web.members import members_of
 from pyraft_fast._server.web.processes import processes
-from pyraft_fast._server.web.public import SUMMARIES
 from pyraft_fast._version import VERSION
 
 DAY_SECONDS: Final = 86_400

@@ -25,10 +25,14 @@ lazy from pyraft_fast._store.full_checks import FAULT_ADVICE
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
 LAG is the number of log entries by which a node is behind. The user needs the command INFO.
+Problems that may quote data are shown in full only to a user who may read all keys.
 
 exit status: 0 all members are ready and take writes; 1 no node answers, or a group has no leader
 or takes no writes; 2 invalid flags; 3 the cluster works, but not all its members or commands do.
 """
+# The lines of `details` come last, and so replace the summaries of the same names.
+INFO: Final = "INFO", "default", "details"
+RAFT_INFO: Final = "INFO", "raft", "details"
 PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_leader_busy_with": "all writes wait for a slow call on the leader",
     "raft_commands_refused": "these commands are refused until all nodes run the same code",
@@ -97,7 +101,7 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
 
     If the list `is_guessed`, an address at which nothing answers is not a missing node.
     """
-    member, text = ask_any(named, "INFO")
+    member, text = ask_any(named, *INFO)
     info = _parse(text)
     if "raft_role" not in info:
         raise RaftException(f"the server at {member} is not a pyraft-fast node")
@@ -112,11 +116,11 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
         if _standing(listed[other]) > _standing(info):
             member = parse_address(other)
-            info = _parse(ask(named, member, "INFO"))
+            info = _parse(ask(named, member, *INFO))
     if info["raft_leader_addr"] and info["raft_role"] != "leader":
         with contextlib.suppress(RaftException):  # it may be out of our reach
             leader = parse_address(info["raft_leader_addr"])
-            theirs = _parse(ask(named, leader, "INFO"))
+            theirs = _parse(ask(named, leader, *INFO))
             if theirs.get("raft_cluster_id") == info["raft_cluster_id"]:
                 member, info = leader, theirs
     info = _refreshed(named, member, info)
@@ -220,7 +224,7 @@ def _refreshed(named: ParsedAddresses, member: Address, info: Info) -> Info:
     with contextlib.suppress(RaftException):  # its earlier answer is then the best that we have
         while ready & _doubted(info) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
-            info = _parse(ask(named, member, "INFO"))
+            info = _parse(ask(named, member, *INFO))
     return info
 
 
@@ -285,7 +289,7 @@ def _raft_infos(
     def ask_one(address: str) -> Info:
         try:
             member = parse_address(address)
-            return _parse(ask(named, member, "INFO", "raft", timeout_seconds=timeout_seconds))
+            return _parse(ask(named, member, *RAFT_INFO, timeout_seconds=timeout_seconds))
         except Loading as error:  # it does not know the users yet
             return Refusal(str(error))
         except (NoAuth, WrongPass) as error:

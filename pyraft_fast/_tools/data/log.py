@@ -15,6 +15,7 @@ import msgspec
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.pins import is_typed
+from pyraft_fast._commands.signed_names import without_signature
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import decode_record
 from pyraft_fast._output.redaction import REDACTED
@@ -102,9 +103,9 @@ def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
     elif target == SYSTEM_TARGET and words[0] in (COMPUTED, PART):
         return  # these hold only results; the calls to machines follow as commands of their own
     elif is_wrapped(words):
-        yield target, inner_command(words)
+        yield target, inner_command(without_signature(words))
     else:
-        yield target, words
+        yield target, list(without_signature(words))
 
 
 def _texts(target: int, words: list[Any]) -> list[str]:

@@ -27,6 +27,7 @@ from multiprocessing.connection import Connection
 from typing import Any, Final, NoReturn, TypedDict
 
 from pyraft_fast._base.serialization import packb, unpackb
+from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
@@ -140,7 +141,7 @@ class _ReplayApplier(Applier):
             return super().find_command(target, words)
         except NodeFailure:
             command = BoundCommand(
-                str(words[0]).lower(),
+                unsigned(words[0]).lower(),
                 self._refuse_missing,
                 1,
                 UNLIMITED,
@@ -151,7 +152,7 @@ class _ReplayApplier(Applier):
             return self._running_digest.digested(command) if self._digesting else command
 
     def _refuse_missing(self, node: Any, words: Any) -> NoReturn:
-        name = str(words[0]).lower()
+        name = unsigned(words[0]).lower()
         self.missing[name] += 1
         raise CommandError(f"this program has no handler {name!r}")
 

@@ -9,6 +9,7 @@ import redis
 
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast.client import Client
+from pyraft_fast.errors import NoPerm
 from tests.e2e.cluster import Node, eventually
 from tests.e2e.groups.handler_node import USES, WALKS, record_of
 from tests.e2e.groups.nodes import KEYS, Groups, ask, free_ports
@@ -48,6 +49,30 @@ def test_cluster_clients_find_the_group_of_a_handler(made):
     assert set(map(made.owner, KEYS)) == {0, 1}
     with pytest.raises(redis.exceptions.AskError):
         made.ask(1, "QUOTA.CHARGE", "a", 4)
+
+
+def test_a_users_keys_hold_in_a_group(tmp_path):
+    secret = tmp_path / "secret"
+    secret.write_text("0123456789abcdef" * 4)
+    secret.chmod(0o600)
+    host = Node("1", tmp_path / "host", free_ports(4), ("-m", "tests.e2e.groups.handler_node"))
+    try:
+        host.start("--groups", "2", "--cluster-secret-file", str(secret))
+        eventually(lambda: ask(host, "MSET", "{b}own", 1, "{b}other", 2))
+        eventually(lambda: ask(host, "ACL", "SETUSER", "shop", "on", ">word", "~{b}own*", "+@all"))
+        with host.client(username="shop", password="word") as shop:
+            send = shop.execute_command
+            assert send("CLUSTER", "GETKEYSINSLOT", slot_of("b"), 1) == ["{b}own"]
+            assert shop.keys() == list(shop.scan_iter()) == [shop.randomkey()] == ["{b}own"]
+            with pytest.raises(redis.exceptions.NoPermissionError):
+                send("USE", "{b}own1", "get", "{b}other")
+        with Client(host.addr, user="shop", password="word") as shop:  # it sends RAFT.ONCE
+            assert shop.command("CHARGE", "{b}own", 2) == 3
+            for how in USES:
+                with pytest.raises(NoPerm):
+                    shop.command("USE", "{b}own1", how, "{b}other")
+    finally:
+        host.cleanup()
 
 
 def test_a_transaction_of_handlers_needs_one_slot(made):

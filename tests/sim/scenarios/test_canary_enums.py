@@ -40,7 +40,7 @@ def test_the_next_release_cannot_reuse_the_number(members, is_refused):
         assert cluster.client().call("m.get") == "NEW"
 
         deploy([*cluster.followers(), cluster.leader()], members)
-        refusal = cluster.client().info()["raft_machines_refused"]
+        refusal = cluster.client().info("details")["raft_machines_refused"]
         if is_refused:
             assert "may hold REFUNDED as 2" in refusal
         else:

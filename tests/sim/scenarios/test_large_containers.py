@@ -152,7 +152,8 @@ def test_the_advice_about_an_unstorable_value_works(cluster, value, monkeypatch)
     client.call("put", 100, value)
     cluster.run_until(lambda: all(node.info["values_unstorable"] for node in cluster.nodes))
     shown = r"raft_values_unstorable:key 'orders': .* at \['order:100'\]\['state'\]"
-    assert re.search(shown, client.call("info", "raft"))
+    assert re.search(shown, client.call("info", "details"))
+    assert "orders" not in client.call("info", "everything")
     client.call("put", 250, "enum")
     client.call(*re.search(r"RAFT\.\w+ \w+", full_checks.WAY_OUT)[0].split())
     for node in cluster.nodes:

@@ -146,7 +146,7 @@ def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
             cluster.restart(node, machines=[Newer])
             cluster.run(15)
         assert len(cluster.running()) == len(cluster.nodes) - (mistake is crash)
-        assert "its migration failed" in cluster.client().info()["raft_migrations_failed"]
+        assert "its migration failed" in cluster.client().info("details")["raft_migrations_failed"]
         assert not cluster.client().info().get("raft_machines_waiting"), "/serving would fail"
         assert cluster.client().call("shop.put", "c", "d") == ["c", "d"]
 
@@ -315,7 +315,8 @@ def test_the_machines_of_a_release_switch_together_or_not_at_all(monkeypatch, is
         cluster.run(5)
         assert versions() == [1, 1]
         assert (
-            "waits for the migration of fees" in cluster.client().info()["raft_migrations_failed"]
+            "waits for the migration of fees"
+            in cluster.client().info("details")["raft_migrations_failed"]
         )
         cluster.client().call("fees.bill", 4)
         cluster.run_until(lambda: 2 in versions())

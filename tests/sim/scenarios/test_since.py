@@ -127,7 +127,7 @@ def test_a_converter_cannot_lose_a_field_that_an_old_node_has_stored(
         store_newer(cluster, "office.attach@1", "a", f'{{"name": "plan", "pages": {pages}}}')
         cluster.restart(cluster.leader(), machines=[PagedOffice])
         cluster.run(5)
-        problem = cluster.client().info()["raft_migrations_failed"]
+        problem = cluster.client().info("details")["raft_migrations_failed"]
         assert ("has stored 'pages'" in problem) == (pages != 1)
         if problem:
             cluster.restart(cluster.leader(), machines=[CarefulOffice])
@@ -192,7 +192,7 @@ def test_a_converter_cannot_lose_a_field_in_a_type_that_only_pydantic_knows(stor
         store_newer(cluster, "shelf.file_all@1", "a", '{"a": {"name": "plan", "pages": 7}}')
         cluster.restart(cluster.leader(), machines=[PagedShelf])
         cluster.run(5)
-        assert "has stored 'pages'" in cluster.client().info()["raft_migrations_failed"]
+        assert "has stored 'pages'" in cluster.client().info("details")["raft_migrations_failed"]
 
 
 @dataclass
@@ -237,7 +237,7 @@ def test_a_converter_cannot_lose_a_field_whose_name_another_record_has(
         store_newer(cluster, "press.bind@1", binder)
         cluster.restart(cluster.leader(), machines=[PagedPress])
         cluster.run(5)
-        problem = cluster.client().info()["raft_migrations_failed"]
+        problem = cluster.client().info("details")["raft_migrations_failed"]
         assert ("has stored 'pages'" in problem) == (cover != 1)
 
 
@@ -279,7 +279,7 @@ def test_a_converter_may_lose_a_dropped_field_but_no_other_of_that_name(store_ne
         store_newer(cluster, "press.bind@1", binder)
         cluster.restart(cluster.leader(), machines=[SlimPress])
         cluster.run(5)
-        problem = cluster.client().info()["raft_migrations_failed"]
+        problem = cluster.client().info("details")["raft_migrations_failed"]
         if cover == 1:
             assert not problem
         else:

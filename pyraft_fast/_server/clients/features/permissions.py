@@ -3,27 +3,30 @@
 The gate asks only about restricted users, and only at the node that the client is connected to. A
 script's calls are known only when it runs, so it goes into the log as `RAFT.AS user EVAL ...`. The
 second word is the user's *signature*: its name, plus its rules if other nodes cannot know them.
+Handlers, and commands that list keys, are signed with the rules themselves (`acl.scope`).
 
 When the log changes a user, its connections follow at once on every node. A waiting command that is
 now forbidden is refused. A client is closed if its user is gone, or may not hear its channels.
 """
 
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from pyraft_fast._calling.packed_calls import as_text
 from pyraft_fast._commands.acl.catalogue import Catalogue
-from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
+from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
 from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
 from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, signature_of, wrapper_of
+from pyraft_fast._commands.acl.scope import needs_scope, scope_signature
 from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
 from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._commands.admin.cluster import refuse_probe
 from pyraft_fast._commands.envelope import ONCE, split_envelope, unwrapped, wrap
 from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast._commands.notifications.channels import PATTERN
+from pyraft_fast._commands.signed_names import signature_in, with_signature, without_signature
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connections.connection import Connection, connections_of
 from pyraft_fast._server.clients.features import subscriptions
@@ -33,7 +36,8 @@ from pyraft_fast._server.clients.features.transactions import Transaction
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.groups.interface import ProofState
-from pyraft_fast.errors import RaftException, WrongPass
+from pyraft_fast._store.rules import SCOPED_KEYS
+from pyraft_fast.errors import RaftException, TryAgain, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY
 
@@ -103,7 +107,7 @@ class Permissions:
         self._applier = applier
         self._refuse_stranger = refuse_stranger  # in protected mode
         self._catalogue = Catalogue(front.host.worker_map[0].table)
-        users.attach_clients(on_change=self._changed, on_denied=self._denied_to_script)
+        users.attach_clients(on_change=self._changed, on_denied=self._denied_inside)
 
     # Authentication
 
@@ -151,6 +155,7 @@ class Permissions:
     def become(self, connection: Connection, user: User) -> None:
         """Record that a client has authenticated as this user."""
         connection.caller.log_in(user, is_provisional=self._front.gate.startup is not None)
+        subscriptions.update_screen(connection)
 
     def begin(self, connection: Connection) -> RaftException | None:
         """Treat a client as new. Returns an error if protected mode keeps it out."""
@@ -251,23 +256,42 @@ class Permissions:
     def signed(
         self, connection: Connection, command: BoundCommand, words: Words
     ) -> tuple[BoundCommand, Words]:
-        """Wrap a script with its user's name, so that every node can check the script's calls.
+        """Add the user to a command that may use more keys than its words name.
 
         Returns the command and words to dispatch. Other commands are returned as they are.
         """
-        if not command.spec.runs_script and command.name != ONCE:
+        spec = command.spec
+        if not (spec.runs_script or command.name == ONCE or needs_scope(spec.chosen_by(words))):
             return command, words
+        caller = connection.caller
         envelope, inner = split_envelope(words)
-        wrapper = wrapper_of(inner[0].lower())
-        if not wrapper:
+        if wrapper := wrapper_of(inner[0].lower()):
+            words = wrap(envelope, [wrapper, signature_of(self.users, caller.user), *inner])
+        elif caller.is_queueing:  # EXEC signs it with the rules of that time
+            return command, words
+        elif signature := self._scope_signature(caller.user, inner):
+            words = with_signature(words, signature)
+        else:
             return command, words
 
-        user = connection.caller.user
-        signature = signature_of(self.users, user)
-        words = wrap(envelope, [wrapper, signature, *inner])
         found = connection.dispatch_table.find(words[0], command.target)
-        # If the target lacks the wrapper, we refuse the script, since it must not run unchecked.
-        return found or command.failing(refused(Denial(COMMAND, 0, command.name), user.name)), words
+        if found is None or found.refusal is not None:  # it must not run unchecked
+            denial = Denial(COMMAND, 0, command.name)
+            error = found.refusal if found else refused(denial, caller.user.name)
+            return command.failing(error), words
+        # A transaction runs a local command as a read.
+        is_local = command.read and not found.whole.read
+        return command.as_read(found.function) if is_local else found, words
+
+    def _scope_signature(self, user: User, words: Sequence[str]) -> str:
+        """The signature that keeps a call within its user's keys, or "" if it needs none."""
+        words = list(unwrapped(words))
+        spec = self._catalogue.find(words)
+        if spec is None or not needs_scope(spec):
+            return ""
+        if spec.logged and self._front.host.store.level < SCOPED_KEYS:  # some nodes cannot run it
+            return ""
+        return scope_signature(user, spec, words)
 
     # Changes from the log
 
@@ -286,6 +310,7 @@ class Permissions:
             # A node that replays its log passes through old rules, which must let nobody in.
             is_open = self.users.lets_in and self._front.gate.startup is None
             caller.user_changed(user, is_let_in=user.name == DEFAULT and is_open)
+            subscriptions.update_screen(connection)
             if caller.is_restricted:
                 self._revoke(connection, user)
 
@@ -302,22 +327,26 @@ class Permissions:
 
         parked = connection.state.parked
         if parked is not None and parked.cmd:  # the words of the waiting command
-            denial = self._denial(user, [as_text(word) for word in parked.cmd])
+            words = [as_text(word) for word in without_signature(parked.cmd)]
+            denial = self._denial(user, words)
             if denial is not None:
                 self._front.loop.call_soon(parked.leave, refused(denial, user.name))
+            elif self._scope_signature(user, words) not in ("", signature_in(parked.cmd)):
+                error = TryAgain("the user's keys have changed while the command was waiting")
+                self._front.loop.call_soon(parked.dismiss, error)
 
     def _close(self, connection: Connection) -> None:
         connection.close()
         self._front.loop.call_soon(_finish_closing, connection)
 
-    def _denied_to_script(self, user: User, denial: Denial) -> None:
-        """Log a script's refused command, but only on the node that its client is connected to."""
+    def _denied_inside(self, where: str, user: str, denial: Denial) -> None:
+        """Log a refusal in a script or handler, but only on the node that has its client."""
         applier = self._applier
         if applier.applying and applier.ops is None:
             return
         client = applier.author()
         shown = describe(client) if isinstance(client, Connection) else ""
-        self.users.denials.record(denial.about, SCRIPT, denial.name, user.name, shown)
+        self.users.denials.record(denial.about, where, denial.name, user, shown)
 
 
 def _finish_closing(connection: Connection) -> None:

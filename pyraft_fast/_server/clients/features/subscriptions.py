@@ -152,8 +152,11 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
     new = Channels()  # only the new subscriptions
     for each in (words, *_pipelined_subscriptions(connection)):
         _join(connection, each, out, new)
-    for channel, text, is_sharded in held:
-        (new.publish_sharded if is_sharded else new.publish)(channel, text)
+    for channel, text, is_sharded, key in held:
+        if is_sharded:
+            new.publish_sharded(channel, text)
+        elif key is None or connection.caller.user.may_see(key):
+            new.publish(channel, text)
     update_mode(connection)
     connection.unblock(RawReply(out), None)
 
@@ -197,6 +200,7 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
         return
 
     channels.clients[connection] = subscriber
+    update_screen(connection)
     for name in words[1:]:
         if name not in subscriber.names[kind]:
             subscriber.names[kind][name] = None
@@ -260,7 +264,15 @@ def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, Non
     channels.leave(subscriber.connection, kind, gone)
     if not any(subscriber.names.values()):
         channels.clients.pop(subscriber.connection, None)
+        update_screen(subscriber.connection)
     return gone
+
+
+def update_screen(connection: Connection) -> None:
+    """Keep other users' keyspace events from a subscriber. Call this when its user changes."""
+    caller = connection.caller
+    is_screened = caller.is_restricted and find(connection) is not None
+    channels_of(connection).screen(connection, caller.user.may_see if is_screened else None)
 
 
 def end(connection: Connection) -> None:

@@ -5,7 +5,7 @@ the invalidation for a change follows the reply that it makes stale. If this nod
 entries, or cannot get any, it invalidates everything.
 
 As in Redis, a key is invalidated once until it is read again. Clients in BCAST mode get
-invalidations for all keys with their prefixes.
+invalidations for all keys with their prefixes that their user may read.
 """
 
 from collections import OrderedDict
@@ -247,6 +247,8 @@ class TrackingTable(Requester):
                 keys = found
                 if NOLOOP in client.modes:
                     keys = [key for key in found if changed[key] is not client.connection]
+                if client.connection.caller.is_restricted:
+                    keys = list(filter(client.connection.caller.user.may_see, keys))
                 if keys:
                     client.invalidate(keys)
 

@@ -43,7 +43,7 @@ cdef class Transaction(Requester):
     @cython.locals(budget=ReplyBudget)
     cdef bint _may_pipeline(self) except -1
     @cython.locals(caller=Caller, command=BoundCommand, at=Py_ssize_t)
-    cdef _admit_again(self)
+    cdef _admit_again(self, list admitted)
     @cython.locals(command=BoundCommand)
     cdef run_reads(self, host)
     cpdef deliver(self, value, source)

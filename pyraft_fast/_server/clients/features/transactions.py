@@ -185,7 +185,8 @@ class Transaction(Requester):
         self._is_pipelined = not is_watched and self._may_pipeline()
         if connection.waiting and not self._is_pipelined:
             return WaitReason.ANSWERS
-        verdict = self._admit_again()
+        admitted: list[int] = []
+        verdict = self._admit_again(admitted)
         if verdict is WAIT or (verdict is None and front.proposer.flow.is_full):
             connection.caller.begin_queueing()
             return WaitReason.GATE if verdict is WAIT else WaitReason.PROPOSER
@@ -195,6 +196,13 @@ class Transaction(Requester):
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
             return NOTHING
+
+        # `signed` adds the user to scripts and handlers, so that all nodes can check their calls.
+        # The gate refuses a signed name, so we do this only when it will not be asked again.
+        for at in admitted:
+            command, sent = self.commands[at]
+            command, sent = connection.permissions.signed(connection, command, sent)
+            self.commands[at] = command.whole, sent
 
         writes = False  # the gate may have replaced some by their errors
         for command, sent in self.commands:
@@ -257,11 +265,12 @@ class Transaction(Requester):
             and budget.admits_all(connection, self.commands)
         )
 
-    def _admit_again(self) -> object:
+    def _admit_again(self, admitted: list[int]) -> object:
         """Check all commands again at EXEC, since the node and the user's rules may have changed.
 
         Returns None to go ahead, WAIT, or the error for the whole transaction. A command that fails
-        by itself is replaced by one that returns its error.
+        by itself is replaced by one that returns its error. If the user is restricted, `admitted`
+        gets the positions of the others.
         """
         front = self._front
         caller = self.connection.caller
@@ -272,11 +281,8 @@ class Transaction(Requester):
         for at, (command, words) in enumerate(self.commands):
             verdict = front.gate.admit(caller, command, words)
             if verdict is None:
-                # `signed` wraps a script with its user, so that all nodes can check its calls.
                 if caller.is_restricted:
-                    self.commands[at] = self.connection.permissions.signed(
-                        self.connection, command, words
-                    )
+                    admitted.append(at)
             elif isinstance(verdict, OutOfMemory):
                 return ExecAbort(f"Transaction discarded because of: {verdict.wire()}")
             elif isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run

@@ -272,7 +272,8 @@ class Dispatcher:
                 return NOTHING
 
         # A script runs on every node, and its calls must obey this user's rules and our renamed
-        # commands there too. So `signed` wraps it with them. Monitors see it as it was sent.
+        # commands there too. So `signed` adds them, as it does for handlers and for commands that
+        # list keys. Monitors see a command as it was sent.
         sent = words
         if client.caller.is_restricted or front.translate is not None:
             command, words = client.permissions.signed(client, command, words)

@@ -4,7 +4,6 @@ import io
 import logging
 import os
 import pty
-import re
 import socket
 import tty
 from pathlib import Path
@@ -61,11 +60,11 @@ def test_error_codes_make_no_fields_in_info_and_do_not_break_metrics(tmp_path: P
 
     with running(tmp_path) as node:
         node.worker.handler["refuse"] = [refuse, "r", 1, 1]
-        for code in ("A\r\nrole:master", "CAF\udcc9"):
+        for code in ("A\r\nrole:master", "CAF\udcc9", "ann@example.com", "SOLD_OUT"):
             with pytest.raises(RaftException, match="refused"):
                 node.engine.calls.submit(["refuse", code]).get()
         _, *lines = str(node.engine.calls.submit(["info", "errorstats"]).get()).splitlines()
-        assert [bool(re.fullmatch(r"errorstat_[^:]*:count=1", one)) for one in lines] == [True] * 2
+        assert lines == ["errorstat_ERR:count=3", "errorstat_SOLD_OUT:count=1"]
         body, _ = expose({**node.engine.status.observe().get(), "age": 0.0}, "")
         assert body.count(b"\npyraft_errors_total{") == 2
 

@@ -190,7 +190,9 @@ def test_a_repair_is_shown_until_it_is_cleared(tmp_path: Path) -> None:
         log = node.log
         eventually(lambda: log.snapshots)
     with started(tmp_path, log) as node, node.client() as client:
-        assert "raft_repairs_uncleared:1\r\nraft_last_repair:why\r\n" in client.ask("INFO raft")
+        shown = client.ask("INFO raft")
+        assert "raft_repairs_uncleared:1\r\nraft_last_repair:data were repaired;" in shown
+        assert "raft_last_repair:why\r\n" in client.ask("INFO details")
         eventually(lambda: any("data were repaired: why" in line for line in node.lines))
         assert "syntax" in str(client.ask("RAFT.REPAIR CLAER"))
         assert "no new results" in str(client.ask("RAFT.ACCEPT"))

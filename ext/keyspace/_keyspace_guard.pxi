@@ -1,4 +1,6 @@
-# Keeps a handler inside one hash slot, in a sharded cluster. Included by _keyspace.pyx.
+# Keeps a handler inside its user's keys, and inside one hash slot. Included by _keyspace.pyx.
+#
+# A restricted user's handler has a `Scope` (`_commands.acl.scope`), which judges each key.
 #
 # As in Redis Cluster, each key belongs to a slot, and each slot to one Raft group. A command is
 # routed by its declared keys, but its handler could then use any key of `node.data`.
@@ -11,10 +13,11 @@ from pyraft_fast.errors import CrossSlot as _CrossSlot
 
 
 @cython.final
-cdef class SlotGuard:
-    """Checks what one thread does between `begin` and `end`. A node's databases share one."""
+cdef class KeyGuard:
+    """Checks the keys that one thread uses. A node's databases share one guard."""
 
-    cdef readonly bint is_on
+    cdef readonly bint is_on  # between `begin` and `end`
+    cdef object scope  # or None
     cdef unsigned long thread
     cdef object slot
     cdef object on_change
@@ -35,8 +38,28 @@ cdef class SlotGuard:
         self.is_on = False
         self.on_change = None
 
+    cpdef swap_scope(self, object scope):
+        """Confine this thread to a user's keys, or with None end that. Returns the former scope."""
+        former, self.scope = self.scope, scope
+        if scope is not None:
+            self.thread = PyThread_get_thread_ident()
+        return former
+
+    cdef inline bint has_scope(self) noexcept:
+        return self.scope is not None and self.thread == PyThread_get_thread_ident()
+
+    cdef inline int permit(self, object key, str access) except -1:
+        """Raise NoPerm unless the user has this access to a key. With "", any will do."""
+        if self.has_scope():
+            self.scope.check(key, access)
+        return 0
+
+    def check_access(self, key, str access, /):
+        """`permit`, for the name of a machine."""
+        self.permit(key, access)
+
     cdef inline bint switch(self, bint is_on) noexcept:
-        """Suspend or resume the checks. Returns whether they were on.
+        """Suspend or resume the checks of the slot. Returns whether they were on.
 
         Only `node.call` suspends them. It runs a built-in command, whose declared keys are checked
         before it runs.
@@ -62,12 +85,27 @@ cdef class SlotGuard:
         return self.is_on and self.thread == PyThread_get_thread_ident()
 
     cdef inline int read(self, object key) except -1:
+        self.permit(key, "R")
+        if self.applies():
+            self.check(key)
+        return 0
+
+    cdef inline int probe(self, object key) except -1:
+        """Check a key of which the handler learns only whether it exists."""
+        self.permit(key, "")
         if self.applies():
             self.check(key)
         return 0
 
     cdef inline int change(self, object key) except -1:
-        """Check a key that is set or removed, or whose container is handed out."""
+        """Check a key that is set or removed, or whose value a command changes in place."""
+        self.permit(key, "W")
+        if self.applies():
+            self.check_changed(key)
+        return 0
+
+    cdef inline int lend(self, object key) except -1:
+        """Check the slot of a key whose value is handed out, and so may be changed in place."""
         if self.applies():
             self.check_changed(key)
         return 0
@@ -79,7 +117,9 @@ cdef class SlotGuard:
         return 0
 
     cdef int walk(self) except -1:
-        """Raise CrossSlot if a confined handler is about to use all keys."""
+        """Raise NoPerm or CrossSlot if a confined handler is about to use all keys."""
+        if self.has_scope():
+            raise self.scope.refusal_of_walk()
         if self.applies():
             raise _CrossSlot(
                 "with several groups, a handler cannot walk, count or clear all keys: keep the "

@@ -1,6 +1,6 @@
 """The texts of errors are replaced whole. `tests/e2e/test_page_privacy.py` provokes real ones."""
 
-from pyraft_fast._server.web.public import public_figures
+from pyraft_fast._output.public_figures import public_figures
 
 
 def test_only_the_names_of_machines_remain_of_failed_migrations_and_slot_moves() -> None:

@@ -1,4 +1,4 @@
-"""Removes the texts of errors from a node's figures, for whatever is shown without a login.
+"""Removes the texts of errors from a node's figures, for INFO, metrics and the status page.
 
 Any such text may quote a key, a value or an argument. It is replaced whole, by a sentence of ours
 and names from the program's source.
