@@ -22,8 +22,10 @@ VOLUME /data
 WORKDIR /data
 EXPOSE 5010 5011
 STOPSIGNAL SIGTERM
-# The same flags as `pyraft-fast`; without any, a cluster of one under the container's own address.
+# The same flags as `pyraft-fast`; without -a and -e, a cluster of one under the container's address.
+# Clients outside the container need a password:
+#   docker run -p 5010:5010 -e PYRAFT_FAST_REQUIREPASS="$PASSWORD" pyraft-fast
 # Flags or a file's path start a node, in /data unless they name another folder.
 # Any other first word is a command, such as `status`.
-ENTRYPOINT ["sh", "-c", "case $1 in ''|-*|*[./]*) set -- --default-dir /data \"$@\";; esac; exec pyraft-fast \"$@\"", "sh"]
-CMD ["--default-address", ":5010", "--default-id", "1"]
+ENTRYPOINT ["sh", "-c", "case $1 in ''|-*|*[./]*) set -- --default-dir /data --default-address :5010 \"$@\";; esac; exec pyraft-fast \"$@\"", "sh"]
+CMD ["--default-id", "1"]

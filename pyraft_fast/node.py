@@ -385,7 +385,7 @@ class RaftNode(NodeContextManager):
         return self.engine.status.tls_context()
 
     def check_peer(self, client: socket.socket) -> None:
-        """Raise Denied if `--protected` keeps this client out."""
+        """Raise Denied if this client is on another host, and the node has no password."""
         peer, local = address_of(client.getpeername()), address_of(client.getsockname())
         refusal = refuse_stranger(self.settings, self.store.databases.users.lets_in, peer, local)
         if refusal is not None:

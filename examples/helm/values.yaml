@@ -42,14 +42,15 @@ storage: # for each pod; Kubernetes does not let an upgrade change it
   size: 10Gi
   className: "" # empty for the default class; with zones, one that has WaitForFirstConsumer
 
-# A Secret with the keys `password` and `cluster-secret`. By default, it has the objects' name.
+# A Secret with the keys `password` and `cluster-secret`. By default, it has the objects' name, and
+# `helm install` makes it if it is missing. With `helm template` or Argo CD, create it yourself.
 existingSecret: ""
 
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt turns on TLS, for clients and between nodes.
+  # A Secret with tls.crt, tls.key and ca.crt turns on TLS for all ports.
   # The certificate must cover *.RELEASE-nodes.NAMESPACE.svc and the name that your clients use, so
-  # a release with a new name needs a new one. Nodes and backups also connect with it, so with
-  # cert-manager, write `usages: [server auth, client auth]`.
+  # a release with a new name needs a new one. Nodes, backups and Prometheus connect with it, so
+  # with cert-manager, write `usages: [server auth, client auth]`.
   #
   # Switching TLS in a running cluster takes two upgrades, each followed by restart.sh:
   # - On: first set both this value and `extraArgs: [--accept-unproven]`. Remove that flag once

@@ -68,6 +68,12 @@ class AsyncConnection(asyncio.BufferedProtocol):
         _, line = await within(seconds, connecting, "no connection")
         return line
 
+    @property
+    def tls(self) -> ssl.SSLObject | None:
+        """The connection's TLS session, if it has one."""
+        found: ssl.SSLObject | None = self._transport.get_extra_info("ssl_object")
+        return found
+
     def expect_packed(self) -> None:
         """Stop decoding replies as text, because those of `packed_calls` are msgpack.
 

@@ -132,6 +132,10 @@ class Caller:
             return error
         return UnknownCommand(str(error), str(words[0]))
 
+    def login_error(self) -> RaftException:
+        """The error for a command of a caller that has not logged in."""
+        return NoAuth("Authentication required.")
+
     def denial(self, command: Signature, words: Words) -> RaftException | None:
         """The error for a command that a restricted caller may not run."""
         return None
@@ -239,7 +243,7 @@ class Gate:
             if verdict is not None:
                 return verdict
         if not caller.is_authenticated and (command is None or not command.before_auth):
-            return NoAuth("Authentication required.")
+            return caller.login_error()
         # Most commands need none of the steps, so each is called only if it could object.
         if command is None or not command.least <= len(words) <= command.most:
             return self._malformed(caller, command, words)

@@ -11,7 +11,7 @@ import re
 import socket
 import struct
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import NID_BYTES_MAX
 from pyraft_fast._config.urls import REDIS_SCHEMES, escape_credentials, parse_url
@@ -21,6 +21,7 @@ TEMP_PREFIX = "__TEMP_"  # pyraft's name for a listed member whose id is not kno
 ROUTES: Final = "/proc/net/route"
 ASK_ADDRESS: Final = 0x8915  # SIOCGIFADDR of Linux
 PORT_TRIES_MAX: Final = 100
+DISCARD_PORT: Final = 9  # any port would do for asking about a route
 BINDS_MAX: Final = 16  # as in Redis
 ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
 OPTIONAL: Final = "-"  # as in `--bind -::1`: skip this address if the host does not have it
@@ -50,6 +51,11 @@ def address_of(where: object) -> str:
     # A listener on `::` sees the IPv4 client 10.0.0.1 as ::ffff:10.0.0.1.
     host, port = where[:2]
     return str(Address(host.removeprefix("::ffff:") if "." in host else host, port))
+
+
+def host_of(address: str) -> str:
+    """The host in HOST:PORT."""
+    return address.rpartition(":")[0].strip("[]")
 
 
 def for_both_families(host: str) -> str:
@@ -232,6 +238,36 @@ def _is_local(host: str) -> bool:
 def is_loopback(host: str) -> bool:
     """Whether `host` is a loopback address or `localhost`."""
     return host.startswith("127.") or host in ("::1", "localhost")
+
+
+def is_same_host(peer: str, local: str) -> bool:
+    """Whether a connection stays on this host, given both its ends as HOST:PORT.
+
+    A node on 10.0.0.1 does not listen on loopback, so its own host calls it from 10.0.0.1.
+    """
+    host = host_of(peer)
+    return is_loopback(host) or (host != "" and host == host_of(local))
+
+
+def is_other_host(host: str) -> bool | None:
+    """Whether a name or IP address leads to another host. None if it cannot be resolved yet."""
+    try:
+        found = socket.getaddrinfo(host, DISCARD_PORT, type=socket.SOCK_DGRAM)
+    except OSError, UnicodeError:
+        return None
+    return not all(_stays_here(family, where) for family, *_, where in found)
+
+
+def _stays_here(family: int, where: tuple[Any, ...]) -> bool:
+    """Ask the kernel from which address it would send to `where`. This sends nothing."""
+    if is_loopback(where[0]):
+        return True
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect(where)
+            return is_same_host(address_of(probe.getpeername()), address_of(probe.getsockname()))
+    except OSError:  # there is no route
+        return False
 
 
 def _outward_host() -> str:

@@ -49,7 +49,7 @@ REDIS_FLAGS: Final = {
     "cluster-enabled": "use --groups N to spread the keys, or -e to replicate them",
     "masterauth": "nodes authenticate each other with --cluster-secret-file",
     "sentinel": "every node answers Sentinel clients; see --sentinel-name",
-    "tls-replication": "use --tls-cluster",
+    "tls-replication": "--tls-port turns on TLS between nodes too",
 }
 
 

@@ -692,19 +692,27 @@ class Settings:
         default=False,
     )
 
+    insecure: bool = _setting(
+        "--insecure",
+        "trust the network, and permit whatever is missing. Other hosts then need no password or "
+        "cluster secret unless one is set, ports without TLS may stay open beside those with it, "
+        "and the status page shows data without a login",
+        _yes_no,
+        default=False,
+    )
     protected: bool = _setting(
-        "--protected",
-        "refuse clients from other hosts until a password is set. A proxy on this host counts as "
-        "local, and lets everybody in",
+        "--protected-mode WHETHER",
+        "as in Redis, `no` admits clients on other hosts without a password. So does --insecure",
         _yes_no,
         "protected-mode",
         _word,
         changes=True,
-        default=False,
+        default=True,
     )
     tls_port: int | None = _setting(
         "--tls-port PORT",
-        "TLS port for clients; use the port of -a to require TLS, or 0 for none",
+        "turn on TLS for all ports and links. PORT is that of -a, unless --insecure lets that one "
+        "stay plain; 0 is no TLS",
         number(0, 65535, "a port"),
         "tls-port",
         lambda port: str(port or 0),
@@ -712,7 +720,7 @@ class Settings:
     tls_cert_file: str | None = _setting(
         "--tls-cert-file FILE",
         "this node's certificate (PEM). Any intermediate certificates follow it in the file. "
-        "Without --tls-cluster, CONFIG SET can switch to another certificate and key",
+        "On a single node, CONFIG SET can switch to another certificate and key",
         _file,
         "tls-cert-file",
         changes=True,
@@ -762,7 +770,7 @@ class Settings:
     )
     tls_cluster: bool = _setting(
         "--tls-cluster",
-        "use TLS between nodes, with certificates on both sides",
+        "require TLS between nodes even with --insecure; --tls-port is enough otherwise",
         _yes_no,
         "tls-cluster",
         _word,
@@ -838,6 +846,7 @@ class Settings:
         self.alone_in_list = bool(self.ensemble) and not others
         self.ensemble = others
         self.dedicated = self.dedicated or self.dedicated_from is not None
+        self.protected = self.protected and not self.insecure
         self.folder = _absolute(self.folder)
         self.password = _one_password(self.password, self.password_file)
         self.tls_key_file_pass = _one_password(self.tls_key_file_pass, self.tls_key_pass_file)
@@ -876,9 +885,7 @@ class Settings:
         # Groups call each other on the clients' port, and log in there with the cluster's secret.
         if (self.password is not None or self.acl_file) and not self.has_secret:
             raise ConfigError("groups with a password also need --cluster-secret-file")
-        if (self.tls_port or self.tls_cluster) and not (
-            self.tls_port == self.port and self.tls_ca_cert_file
-        ):
+        if self.has_tls and not (self.tls_port == self.port and self.tls_ca_cert_file):
             raise ConfigError(
                 "groups reach each other at the port of -a, so with TLS they need "
                 f"--tls-port {self.port} and --tls-ca-cert-file"
@@ -890,7 +897,7 @@ class Settings:
             raise ConfigError("give the cluster secret either directly or in a file, not both")
         if self.tls_port == self.port + 1:
             raise ConfigError(f"port {self.tls_port} is for nodes; choose another one for TLS")
-        if not (self.tls_port or self.tls_cluster):
+        if not self.has_tls:
             return
         if not (self.tls_cert_file and self.tls_key_file):
             raise ConfigError("TLS needs --tls-cert-file and --tls-key-file")
@@ -936,9 +943,14 @@ class Settings:
         return self.cluster_secret is not None or self.cluster_secret_file is not None
 
     @property
-    def has_peer_auth(self) -> bool:
-        """Whether nodes authenticate at all, with a secret or with TLS."""
-        return self.has_secret or self.tls_cluster
+    def has_tls(self) -> bool:
+        """Whether the links between nodes, at least, are encrypted."""
+        return bool(self.tls_port) or self.tls_cluster
+
+    @property
+    def lacks_secret(self) -> bool:
+        """Whether this node has no cluster secret, and the operator has not waived it."""
+        return not (self.has_secret or self.insecure or self.accept_unproven)
 
     @property
     def commit_at_once(self) -> bool:

@@ -61,6 +61,7 @@ class ConsensusLoop(asyncio.SelectorEventLoop):
         extra: dict[str, Any] = {"socket": sock}
         with contextlib.suppress(OSError):  # it is closed already, or it is the pipe
             extra["peername"] = sock.getpeername()
+            extra["sockname"] = sock.getsockname()
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         transport = SocketTransport(self.poller, self, sock, protocol, extra)
 

@@ -46,6 +46,7 @@ from pyraft_fast._consensus.membership.id_claims import IdClaims
 from pyraft_fast._consensus.membership.idle_data import refusal_to_found
 from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, Probe, ProbeReply
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
+from pyraft_fast._consensus.membership.other_hosts import refuse_other_hosts
 from pyraft_fast._consensus.membership.relocation import Relocation
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
@@ -201,6 +202,9 @@ class ConsensusNode:
         if settings.drill:
             drill.check_members(settings, raft.membership)
         await self._relocation.begin(raft.membership, raft.incarnation)
+        if settings.lacks_secret:
+            others = (one.addr for one in raft.membership.members if one.nid != settings.nid)
+            await refuse_other_hosts(filter(self._relocation.allows, others))
         driver = self._run(recovered, raft)
         driver.raft.skip_terms(rollback_detector.term_skip(driver.raft, start))
         control = self._control = Control(driver, self, self._relocation.met)

@@ -42,7 +42,7 @@ SECTIONS = {
     "clients and memory": ("--timeout", "--max", "--client-", "--proto-", "--notify-",
                            "--databases", "--sentinel-"),
     "logging and monitoring": ("-log", "--http", "--slowlog-", "--latency-"),
-    "security": ("--requirepass", "--aclfile", "--protected",
+    "security": ("--requirepass", "--aclfile", "--insecure", "--protected-",
                  "--tls-", "--cluster-secret", "--accept-unproven"),
     "several groups": ("--group",),
     "other flags": ("-",),

@@ -43,7 +43,7 @@ from pyraft_fast._server.process.signals import on_signals, wait_for_end
 from pyraft_fast._server.process.web_server import end_master
 from pyraft_fast._server.tasks.services import Services
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
-from pyraft_fast.errors import NoAnswer, RaftException, StartError, StorageError
+from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError, StorageError
 from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
@@ -402,15 +402,20 @@ class Lifecycle(DataView):
         listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
 
         def start() -> Web:
-            web = Web(self.engine.status, listener)
+            web = Web(self.engine.status, self.settings, listener)
             forks.watch(web)  # a forked child must not keep its sockets
             web.start()
             return web
 
         # Under gevent, the page's event loop must be made in a real thread of its own.
-        self._web = start_apart(start)
+        try:
+            self._web = start_apart(start)
+        except ConfigError:  # a certificate cannot be used
+            listener.close()
+            raise
+        scheme = "https" if self.settings.tls_port else "http"
         to_whom = "" if self._web.is_private else ", for everyone who may call INFO"
-        self.log_info(f"status page at http://{self.settings.http}/{to_whom}")
+        self.log_info(f"status page at {scheme}://{self.settings.http}/{to_whom}")
 
     def _stop_web(self) -> None:
         if self._web is not None:

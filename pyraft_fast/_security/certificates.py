@@ -2,9 +2,8 @@
 
 One certificate serves both clients and other nodes.
 
-Files that cannot be loaded are an error. Files that load may still have flaws, such as an expired
-certificate. A node starts with those and warns, because it has nothing better and picks up new
-files by itself. A running node refuses new files that have a flaw which the old ones did not have.
+Files that load may still have flaws, such as an expired certificate. A node does not start with
+those, and a running node keeps its old files.
 """
 
 import contextlib
@@ -168,10 +167,22 @@ class NodeContexts(Contexts):
 
     A certificate that `is_server_only` cannot be shown by a TLS client. Its node connects without
     one and then acts as the server of a second handshake: see `tunnel.MutualTunnel`.
+
+    A node may have no authority, or only one that signs for its clients. Then `is_verifying` is
+    false, and the proof of the secret, which is bound to the connection, alone identifies a node.
     """
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
+        has_authority = self._authority is not None and TRUST not in self.flaws
+        self.is_verifying = has_authority or settings.tls_cluster
+        self.is_server_only = False
+        if self.is_verifying:
+            self._verify_both_ways(settings)
+        else:
+            self.client.verify_mode = ssl.CERT_NONE
+
+    def _verify_both_ways(self, settings: Settings) -> None:
         showing = self._context(ssl.PROTOCOL_TLS_CLIENT)
         self._load_certificate(showing)
         self.server.verify_mode = ssl.CERT_REQUIRED
@@ -186,7 +197,7 @@ class NodeContexts(Contexts):
 
     def check(self) -> None:
         super().check()
-        if TRUST in self.flaws:
+        if self.is_verifying and TRUST in self.flaws:
             raise ConfigError(self.flaws[TRUST])
 
     def check_successor(self, new: Contexts) -> None:
@@ -197,6 +208,14 @@ class NodeContexts(Contexts):
                 f"{self._cert.name} is for servers only, which the other nodes would refuse; "
                 "give all nodes the same --cluster-secret-file first"
             )
+
+
+def watch_client_contexts(
+    settings: Settings, warn: Callable[[str], None]
+) -> Reloadable[ClientContexts]:
+    """The contexts for clients, reloaded when their files change. Raises ConfigError."""
+    load, files = partial(ClientContexts, settings), partial(files_of, settings)
+    return Reloadable("certificate for clients", load, ClientContexts.check_successor, files, warn)
 
 
 def watch_node_contexts(

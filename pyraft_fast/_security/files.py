@@ -14,14 +14,7 @@ def check_files(settings: Settings) -> list[str]:
     if settings.has_secret:
         warnings += check_secret(settings.cluster_secret, settings.cluster_secret_file)
     if settings.tls_cluster:
-        contexts = NodeContexts(settings)
-        contexts.check()
-        if contexts.is_server_only and not settings.has_secret:
-            warnings.append(
-                f"{settings.tls_cert_file} is for servers only, so any server with a certificate "
-                "from the same authority can act as a node; give all nodes the same "
-                "--cluster-secret-file"
-            )
+        NodeContexts(settings).check()
     elif settings.tls_port:
         Contexts(settings).check()
     return warnings

@@ -1,7 +1,8 @@
 """The secret that the nodes of a cluster share, and the codes that prove a node knows it.
 
 Each side draws a nonce and receives an HMAC of both nonces. The code also covers the caller, the
-called node and which of them made it, so it cannot be passed to a third node or sent back.
+called node and which of them made it, so it cannot be passed to a third node or sent back. With
+TLS it covers the connection too, so nobody can relay it between two connections of their own.
 
 A secret may have several lines. A node uses the first and accepts all of them, which lets an
 operator rotate the secret while any two nodes always have one line in common.
@@ -11,6 +12,8 @@ begin with "#" too, so a single word that stands alone is taken as the secret.
 """
 
 import hmac
+import os
+import ssl
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
@@ -26,7 +29,7 @@ from pyraft_fast._config.passwords import (
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._config.templates import UNEXPANDED, is_placeholder
 from pyraft_fast._security.reloadable import Reloadable
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, broken
 
 NONCE_BYTES: Final = 32
 CODE_BYTES: Final = 32  # of SHA-256
@@ -35,6 +38,14 @@ LINES_MAX: Final = 8
 RECIPE: Final = "openssl rand -hex 32"
 CALLING: Final = "calling"
 CALLED: Final = "called"
+# A nonce begins like this if its node can bind a code to TLS, which release 0.11 cannot. Codes
+# cover the nonces, so nobody in between can remove the mark.
+CAN_BIND: Final = b"can bind"
+ADD_SECRET: Final = (
+    f"make a secret with `{RECIPE} > secret`, and start all nodes with --cluster-secret-file "
+    "secret. If the cluster runs without one so far, add --accept-unproven until all nodes have "
+    "it. If you trust the network, --insecure needs no secret"
+)
 
 
 type Secret = list[bytes]  # the keys that a node accepts; it calls others with the first
@@ -87,8 +98,29 @@ def check_secret(text: str | None, file: str | None) -> list[str]:
     return []
 
 
+def secret_missing(address: str) -> str:
+    """Say why a node without a secret will not work with the member at `address`."""
+    return f"the member at {address} is on another host, which needs a cluster secret; {ADD_SECRET}"
+
+
+def new_nonce() -> bytes:
+    """Draw this side's nonce for one connection."""
+    return CAN_BIND + os.urandom(NONCE_BYTES - len(CAN_BIND))
+
+
+def bound_to(tls: ssl.SSLObject | None, nonces: Sequence[bytes]) -> list[bytes]:
+    """Return both nonces, followed by what identifies the TLS connection if there is one."""
+    if tls is None or not all(nonce.startswith(CAN_BIND) for nonce in nonces):
+        return [*nonces]
+    # This is the Finished message, which depends on the whole handshake and its keys.
+    binding = tls.get_channel_binding("tls-unique")
+    if not binding:
+        raise broken("a connection that carries data has finished its TLS handshake")
+    return [*nonces, binding]
+
+
 def code_of(key: bytes, side: str, nonces: Sequence[bytes], *fields: object) -> bytes:
-    """Return the code of `side` for both nonces (the caller's first) and the fields."""
+    """Return the code of `side` for the result of `bound_to` and the fields."""
     parts = [b"pyraft-fast link", side.encode(), *nonces]
     parts += [str(field).encode("utf-8", "surrogateescape") for field in fields]
     text = b"".join(len(part).to_bytes(4, "little") + part for part in parts)

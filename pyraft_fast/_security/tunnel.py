@@ -313,15 +313,16 @@ class MutualTunnel(Tunnel):
         caller shows its certificate ◄── client of the inner session ── this node
 
     All data pass through both. If the inner session ended after its handshake, a caller could relay
-    that handshake to a real node and then speak in its name.
+    that handshake to a real node and then speak in its name. Without a `verifier`, the caller
+    needs no certificate.
     """
 
-    def __init__(self, *args: Any, verifier: ssl.SSLContext, **options: Any) -> None:
+    def __init__(self, *args: Any, verifier: ssl.SSLContext | None, **options: Any) -> None:
         super().__init__(*args, is_server=True, **options)
         self._verifier = verifier
 
     def _begin(self) -> None:
-        if not self._engine.getpeercert():
+        if self._verifier is not None and not self._engine.getpeercert():
             self._above = Tunnel(
                 self._above,
                 self._verifier,

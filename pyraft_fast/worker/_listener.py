@@ -2,11 +2,12 @@
 
 One thread accepts a limited number of connections, and each connection gets its own thread. Closing
 shuts the sockets down, which wakes all threads at once. Commands go through `node.propose`, which
-takes care of the log, read consistency and timeouts. If the node's own port requires a password, so
-does this one, whatever protocol the worker speaks.
+takes care of the log, read consistency and timeouts. This port has the password, the protected mode
+and the TLS of the node's own, whatever protocol the worker speaks.
 """
 
 import socket
+import ssl
 import threading
 import time
 from typing import Any, Final, Protocol
@@ -20,7 +21,7 @@ from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast.errors import Loading, NoPerm, RaftException, failure_of_handler
+from pyraft_fast.errors import Denied, Loading, NoPerm, RaftException, failure_of_handler
 from pyraft_fast.protocol.replies import BYPASS, CONTROLS, Map, Status
 from pyraft_fast.protocol.resp import resp_io
 
@@ -29,6 +30,8 @@ logger = get_logger("pyraft_fast.worker")
 CONNECTIONS_MAX: Final = 1024
 _BACKLOG: Final = 128
 _READ_SECONDS: Final = 1.0
+_HANDSHAKE_SECONDS: Final = 10.0
+_NOT_CURRENT: Final = "the node has not caught up with its cluster; try again soon"
 _RETRY_SECONDS: Final = 0.01  # while the gate holds a command
 
 
@@ -38,6 +41,10 @@ class WorkerHost(AdminHost, Protocol):
     addr: str
 
     def propose(self, cmd: Any, worker_offset: int = 0) -> Any: ...
+
+    def tls_context(self) -> ssl.SSLContext | None: ...
+
+    def check_peer(self, client: socket.socket) -> None: ...
 
 
 class Listener:
@@ -82,6 +89,15 @@ class Listener:
         self._sock.close()
 
     def _admit(self, sock: socket.socket) -> None:
+        try:
+            sock = self._secured(sock)
+        except (
+            OSError,
+            RaftException,
+        ) as error:  # the node has no certificate yet, or the client left
+            logger.debug("worker connection refused: %s", error)
+            sock.close()
+            return
         thread = threading.Thread(target=self._run, args=(sock,), daemon=True)
         with self._lock:
             refused = self._closed or len(self._open) >= self._worker.connections_max
@@ -93,9 +109,33 @@ class Listener:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         thread.start()
 
+    def _secured(self, sock: socket.socket) -> socket.socket:
+        """Wrap a connection if the node's own port has TLS. Its own thread does the handshake."""
+        settings = self._node.settings
+        context = self._node.tls_context() if settings.tls_port == settings.port else None
+        if context is None:
+            return sock
+        return context.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
+
+    def _lets_in(self, sock: socket.socket) -> bool:
+        """Finish TLS, and tell a client why it must stay out. Raises OSError."""
+        if isinstance(sock, ssl.SSLSocket):
+            sock.settimeout(_HANDSHAKE_SECONDS)
+            sock.do_handshake()
+            sock.settimeout(None)
+        try:
+            self._node.check_peer(sock)
+        except Denied as error:
+            # The password may be in a part of the log that the node has not applied yet.
+            is_sure = self._node.store.databases.users.are_current.is_set()
+            self._worker.p.open_io(sock).write(error if is_sure else Loading(_NOT_CURRENT))
+            return False
+        return True
+
     def _run(self, sock: socket.socket) -> None:
         try:
-            self._worker.process_work(self._node, sock)
+            if self._lets_in(sock):
+                self._worker.process_work(self._node, sock)
         except OSError as error:
             logger.debug("worker connection ended: %s", error)
         except Exception:
@@ -112,7 +152,8 @@ class Listener:
             open_now = list(self._open)
         for sock in [self._sock, *open_now]:
             try:
-                sock.shutdown(socket.SHUT_RDWR)
+                # The method of an SSLSocket would let its thread go on without encryption.
+                socket.socket.shutdown(sock, socket.SHUT_RDWR)
             except OSError:
                 continue  # not connected, or already closed
 
@@ -193,7 +234,7 @@ def serve(worker: Any, node: WorkerHost, sock: socket.socket) -> None:
             if isinstance(pio, resp_io):
                 pio.source = None if spec is None else signature_of(spec)
             if not users.are_current.wait(_READ_SECONDS):
-                pio.write(Loading("the node has not caught up with its cluster; try again soon"))
+                pio.write(Loading(_NOT_CURRENT))
                 continue
             caller = caller or WorkerCaller(pio, users)
             reply = _answer(worker, node, caller, spec, words)

@@ -6,13 +6,15 @@ its own address, using threads. It speaks RESP, or any protocol whose object has
 """
 
 import socket
+import ssl
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.table import CALLBACKS, HandlerDict, Table
 from pyraft_fast._config.passwords import passwords_in
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._security.certificates import NodeContexts
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker._listener import CONNECTIONS_MAX, Listener, WorkerHost, serve
 lazy from pyraft_fast.protocol.resp import resp_io
@@ -52,7 +54,7 @@ class Worker:
         self.worker_offset = 0
         self.connections_max = CONNECTIONS_MAX
         self._listener: Listener | None = None
-        self._users: Users | None = None  # the node's, which know its current password
+        self._owner: WorkerHost | None = None  # it knows the current password and certificate
         if addr:
             self._set_addr(addr)
 
@@ -129,7 +131,7 @@ class Worker:
             host, _, port = str(owner.addr).rpartition(":")
             self._set_addr(f"{host}:{int(port) + self.worker_offset}")
         self.shutdown_flag = False
-        self._users = owner.store.databases.users
+        self._owner = owner
         self._listener = Listener(self, owner)
         self._listener.start()
 
@@ -162,14 +164,17 @@ class Worker:
         knows. Raises RaftException if the leader cannot be reached.
         """
         host, _, port = str(leader.addr).rpartition(":")
+        owner = self._owner
+        context = None if owner is None else _relay_context(owner.settings)
         try:
             sock = socket.create_connection((host.strip("[]"), int(port) + worker_offset), 4.0)
+            sock = sock if context is None else context.wrap_socket(sock)
         except OSError as error:
             raise RaftException(f"cannot relay to leader: {error}") from error
         pio = (self.p or RespProtocol()).open_io(sock)
         try:
             # While the password is being changed, the leader may know only one of ours.
-            text = None if self._users is None else self._users.own_password
+            text = None if owner is None else owner.store.databases.users.own_password
             for password in passwords_in(text) if text else ():
                 pio.write(["auth", password])
                 if not isinstance(pio.read(), Exception):  # if all fail, the command will too
@@ -178,6 +183,16 @@ class Worker:
             return pio.read()
         finally:
             pio.close()
+
+
+def _relay_context(settings: Settings) -> ssl.SSLContext | None:
+    """The context for calling another node's worker, or None without TLS. Raises RaftException."""
+    if settings.tls_port != settings.port:
+        return None
+    contexts = NodeContexts(settings)
+    if not contexts.is_verifying:  # the password would go to whoever answers
+        raise RaftException("relay_cmd needs --tls-ca-cert-file to have the authority of the nodes")
+    return contexts.client
 
 
 class MergedWorker(Worker):

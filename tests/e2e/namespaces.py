@@ -43,6 +43,7 @@ class Namespaces:
         ip("-n", name, "link", "set", "lo", "up")
         node.host = node.bind = self._host(node.nid)
         node.launcher = ["ip", "netns", "exec", name]
+        node.env = {**node.env, "PYRAFT_FAST_INSECURE": "yes"}  # clients here have no password
         self._nids.append(node.nid)
         for way in itertools.permutations(self._nids, 2):
             if node.nid in way:

@@ -73,7 +73,7 @@ class PagedCluster(Cluster):
         members = ",".join(f"{node.nid}/{node.addr}" for node in self.nodes)
         for node in self.nodes:
             http = f":{self.http[node.nid]}"
-            node.start("-e", members, "--http", http, *PATIENT, *flags, env=env)
+            node.start("-e", members, "--http", http, "--insecure", *PATIENT, *flags, env=env)
         for port in self.http.values():
             eventually(lambda port=port: ask(port, "/serving")[0] == 200, what=self.tails)
         return self

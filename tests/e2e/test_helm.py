@@ -201,6 +201,25 @@ def test_a_confirmation_allows_only_one_upgrade(api: ApiServer) -> None:
     assert api.get("statefulsets/shrunk")["spec"]["replicas"] == 4
 
 
+def test_an_install_makes_a_missing_secret_and_nothing_replaces_one(api: ApiServer) -> None:
+    api.deploy("fresh")
+    made = api.get("secrets/fresh")["data"]
+    assert made.keys() == {"password", "cluster-secret"}
+    assert all(len(base64.b64decode(value)) >= 32 for value in made.values())
+    api.deploy("fresh", cpu=1)
+    run_helm(api.folder, "uninstall", "fresh")
+    api.deploy("fresh")
+    assert api.get("secrets/fresh")["data"] == made
+
+
+def test_prometheus_uses_tls_if_the_nodes_do(tmp_path: Path) -> None:
+    values = {"tls": {"existingSecret": "tls"}, "serviceMonitor": {"enabled": True}}
+    found = by_name(run_helm(tmp_path, "template", "shop", CHART, **values))
+    (endpoint,) = found["ServiceMonitor/shop"]["spec"]["endpoints"]
+    assert endpoint["scheme"] == "https"
+    assert endpoint["tlsConfig"]["serverName"] == "shop-0.shop-nodes.default.svc"
+
+
 def test_a_change_of_groups_or_tls_needs_a_confirmation(api: ApiServer) -> None:
     api.deploy("changed", groups=2, tls={"existingSecret": "tls"})
     with pytest.raises(HelmError, match=r"from 2 to 1.*TLS is switched"):

@@ -180,7 +180,7 @@ def test_metrics_follow_certificates_and_the_secret(node: Node, tmp_path: Path) 
         f":{port}",
         "--cluster-secret-file",
         str(secret),
-        "--tls-cluster",
+        "--insecure",
         "--tls-port",
         str(free_port()),
         "--tls-cert-file",

@@ -39,9 +39,9 @@ cat > node.sh <<'END'
 # sh node.sh ID PORT STATUS-PORT
 exec pyraft-fast -i "$1" -a "127.0.0.1:$2" --dir "n$1" \
   -e 1/127.0.0.1:5010,2/127.0.0.1:5020,3/127.0.0.1:5030 \
-  --cluster-secret-file secret --tls-cluster --tls-port "$2" --tls-auth-clients no \
+  --cluster-secret-file secret --tls-port "$2" --tls-auth-clients no \
   --tls-cert-file 127.0.0.1.crt --tls-key-file 127.0.0.1.key --tls-ca-cert-file ca.crt \
-  --protected --http ":$3"
+  --http ":$3"
 END
 sh node.sh 1 5010 8010 &
 sh node.sh 2 5020 8020 &
@@ -135,8 +135,9 @@ def back_up_as_cron(here: Path) -> None:
 @pytest.mark.long
 def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> None:
     """Runs the unit's command line as systemd does: on a copy of the secret, made at each start."""
-    (command,), (credential,) = unit()["ExecStart"], unit()["LoadCredential"]
+    (command,), (credential, _) = unit()["ExecStart"], unit()["LoadCredential"]
     folder = node.folder.parent
+    (folder / "password").write_text("word")
     values = {"STATE_DIRECTORY": node.folder, "CREDENTIALS_DIRECTORY": folder}
     flags = Template(command).substitute(values, FLAGS="").split()[1:]
 
@@ -151,7 +152,8 @@ def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> 
     for lines in ([old], [new, old], [new]):
         (folder / credential.partition(":")[0]).write_text("\n".join(lines))
         node.start(*flags)
-        eventually(node.answers, what=node.text)
+        with node.client(password="word") as client:
+            eventually(client.ping, what=node.text)
         assert [secret for secret in (new, old) if accepts(secret)] == lines
         assert node.stop() == 0
 

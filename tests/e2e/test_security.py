@@ -112,7 +112,7 @@ class Secured:
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
         self.cluster = Cluster(folder, 3)
-        self.ports = [free_port() for _ in self.cluster.nodes]  # for TLS
+        self.ports = [free_port() for _ in self.cluster.nodes]  # for TLS, beside a plain one
 
     def start(self) -> None:
         nodes = self.cluster.nodes
@@ -122,6 +122,7 @@ class Secured:
             node.start(
                 "-e",
                 others,
+                "--insecure",
                 "--tls-cluster",
                 "--tls-port",
                 str(port),

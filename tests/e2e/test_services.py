@@ -54,7 +54,7 @@ def make(folder: Path, **settings: Any) -> Node:
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with make(tmp_path_factory.mktemp("node"), machines=[Notes], protected=True) as node:
+    with make(tmp_path_factory.mktemp("node"), machines=[Notes]) as node:
         yield node
 
 

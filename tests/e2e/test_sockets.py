@@ -26,6 +26,7 @@ def dial(request, node, tmp_path):
     cert, key = authority.sign("node")
     node.program = ["-c", WITH_SIGPIPE]
     node.start(
+        "--insecure",
         "--tls-port",
         str(port),
         "--tls-cert-file",

@@ -6,7 +6,9 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 from pathlib import Path
+from string import Template
 from typing import Any
 
 import pytest
@@ -15,6 +17,8 @@ import yaml
 from pyraft_fast import raft
 from pyraft_fast._base.limits import GROUPS_MAX, LOG_CACHE_BYTES_MAX, MEMBERS_MAX, MIB, RING_BYTES
 from pyraft_fast._config.settings import Settings, memory
+from pyraft_fast._security.files import check_files
+from pyraft_fast._server.process.protected_mode import check_closed
 from tests import ROOT
 from tests.support.deployment import SYSTEMD, unit
 
@@ -39,13 +43,48 @@ def test_systemd_understands_the_unit(tmp_path: Path, name: str) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_the_unit_starts_one_of_three_nodes() -> None:
-    (line,) = re.findall(r"^FLAGS=(.*)$", (SYSTEMD / "node.conf").read_text(), re.MULTILINE)
-    settings = read(line)
-    assert [nid for nid, _ in settings.others] == ["2", "3"]
+# Stands in for `python3 -m venv` and `pip install`, which would take minutes.
+PYTHON = f"""#!/bin/sh
+[ "$1" = -m ] || exec {sys.executable} "$@"
+mkdir -p "$3/bin" && ln -s /bin/true "$3/bin/pip"
+"""
+
+
+def test_the_script_installs_three_nodes_with_one_secret_and_password(tmp_path: Path) -> None:
+    for name, text in {"python3": PYTHON, "systemctl": "#!/bin/sh\n"}.items():
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    (line,) = re.findall(
+        r"^sh (.*install\.sh.*)$", (SYSTEMD / "README.md").read_text(), re.MULTILINE
+    )
+    script, _, *hosts = line.split()
+
+    def install(nid: str) -> subprocess.CompletedProcess[str]:
+        env = {"PATH": f"{tmp_path}:/bin", "DESTDIR": str(tmp_path / nid)}
+        command = ["sh", script, nid, *hosts]
+        return subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True)
+
+    first, second = (tmp_path / nid / "etc/pyraft-fast" for nid in "12")
+    assert "scp 10.0.0.1:/etc/pyraft-fast/cluster-secret" in install("2").stderr
+    assert install("1").returncode == 0
+    for name in ("cluster-secret", "password"):
+        assert (first / name).stat().st_mode & 0o777 == 0o600
+        shutil.copy(first / name, second)
+    assert install("2").returncode == 0
+    assert "has a node already" in install("2").stderr
+
     (command,) = unit()["ExecStart"]
-    assert command.split()[0].endswith("/pyraft-fast")
-    assert command.endswith("$FLAGS")
+    flags = (second / "node.conf").read_text().removeprefix("FLAGS=")
+    values = {"STATE_DIRECTORY": tmp_path, "CREDENTIALS_DIRECTORY": second, "FLAGS": flags}
+    settings = read(Template(command).substitute(values).partition(" ")[2])
+    assert (settings.nid, settings.addr) == ("2", "10.0.0.2:5010")
+    assert settings.others == [("1", "10.0.0.1:5010"), ("3", "10.0.0.3:5010")]
+    assert settings.password == (first / "password").read_text().strip()
+    assert check_closed(settings, lets_in=False) == check_files(settings) == []
+    assert [one.partition(":")[0] for one in unit()["LoadCredential"]] == [
+        "cluster-secret",
+        "password",
+    ]
 
 
 def test_the_unit_restarts_a_node_that_sighup_has_stopped() -> None:
@@ -113,13 +152,15 @@ def test_the_charts_schema_has_the_limits_of_a_cluster() -> None:
 
 def test_three_nodes_of_compose_know_each_other() -> None:
     file: dict[str, Any] = yaml.safe_load(COMPOSE.read_text())
-    nodes = {name: read(one["command"]) for name, one in file["services"].items()}
+    nodes = {
+        name: read(one["command"]) for name, one in file["services"].items() if "command" in one
+    }
     assert len(nodes) == 3
     everybody = {(one.nid, one.addr) for one in nodes.values()}
     for name, settings in nodes.items():
         assert settings.addr == f"{name}:5010"
         assert {*settings.others, (settings.nid, settings.addr)} == everybody
-    volumes = [volume.split(":") for one in file["services"].values() for volume in one["volumes"]]
+    volumes = [one["volumes"][0].split(":") for one in file["services"].values()]
     assert sorted(name for name, _ in volumes) == sorted(file["volumes"])
     assert {folder for _, folder in volumes} == {"/data"}  # as in the Dockerfile
     assert (COMPOSE.parent / file["x-node"]["build"] / "Dockerfile").exists()

@@ -45,7 +45,13 @@ def test_entrypoint_passes_commands_on_unchanged(words: list[str], tmp_path: Pat
 
 @pytest.mark.parametrize("words", [[], ["/redis.conf"], ["redis.conf", "-i", "a b"], ["-i", "2"]])
 def test_entrypoint_starts_nodes_in_the_volume(words: list[str], tmp_path: Path) -> None:
-    assert through_entrypoint(words, tmp_path) == ["--default-dir", "/data", *words]
+    assert through_entrypoint(words, tmp_path) == [
+        "--default-dir",
+        "/data",
+        "--default-address",
+        ":5010",
+        *words,
+    ]
 
 
 def test_entrypoint_takes_the_same_flags_as_the_command(tmp_path: Path) -> None:

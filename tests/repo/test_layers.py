@@ -34,7 +34,7 @@ LAYERS: dict[str, set[str]] = {
     "_consensus": {"_config", "_ipc", "_raft", "_security", "_storage"},
     "_store": {"_rdb", "protocol"},
     "_commands": {"_store", "_config", "_rdb", "_security", "protocol"},
-    "worker": {"_commands", "_config", "protocol"},
+    "worker": {"_commands", "_config", "_security", "protocol"},
     "machines": {"_commands", "protocol", "worker"},
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
     "_calling.snapshots": {"_commands", "_ipc", "_storage", "machines"},
@@ -45,7 +45,7 @@ LAYERS: dict[str, set[str]] = {
     "_server.shared_node": SERVER | {"_calling", "_server", "machines"},
     "_server.relay": {"_server.shared_node"},  # a path that the workers of 0.11 know
     "_server.tasks": {"_calling", "_ipc", "machines"},
-    "_server.web": {"_config", "_ipc"},  # asks its node for the status
+    "_server.web": {"_config", "_ipc", "_security"},  # asks its node for the status
     "_server.zookeeper": {"__init__", "_commands", "_config", "client", "machines"},
     "_node": {"_calling", "_commands", "_config", "_ipc", "machines", "worker"}
     | {"_server", "_server.shared_node", "_server.tasks", "_server.web"},

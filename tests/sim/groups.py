@@ -127,6 +127,8 @@ class OwnChecks:
 class Link:
     """Stands in for a node's connection to another group."""
 
+    tls = None
+
     def __init__(self, pair, line, silence):
         self.pair, self.line, self.silence = pair, line, silence
         self.is_open = True

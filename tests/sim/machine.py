@@ -423,6 +423,7 @@ class Machine:
             "replace_after_seconds": simulation.replace_after_seconds, "log_max": shape.log_max,
             "digests": shape.digests, "memory_bytes_max": shape.memory_bytes,
             "eviction": shape.eviction, "history_seconds": simulation.histories.duration_seconds,
+            "insecure": True,  # the simulated hosts have neither passwords nor a secret
             **shape.settings(f"{simulation.seed} {self.nid}", self.starts),
         }  # fmt: skip
         if simulation.seed % 8 == 7:  # no page is served, but the members exchange their cards

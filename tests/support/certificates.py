@@ -1,6 +1,7 @@
 """Freshly generated test certificates: one authority, and the certificates that it signs."""
 
 import ssl
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -23,10 +24,14 @@ class Authority:
         self._ca.cert_pem.write_to_path(self.file)
 
     def sign(
-        self, name: str, days: tuple[int, int] = (-1, 90), purposes: list[str] = BOTH
+        self,
+        name: str,
+        days: tuple[int, int] = (-1, 90),
+        purposes: list[str] = BOTH,
+        hosts: Sequence[str] = ("127.0.0.1", "localhost"),
     ) -> tuple[str, str]:
-        """Write a certificate for this machine and its key. `days` count from now."""
-        made = self._ca.issue_cert("127.0.0.1", "localhost", common_name=name)
+        """Write a certificate for these hosts, and its key. `days` count from now."""
+        made = self._ca.issue_cert(*hosts, common_name=name)
         cert, key = self.folder / f"{name}.crt", self.folder / f"{name}.key"
         key.unlink(missing_ok=True)
         made.private_key_pem.write_to_path(key)

@@ -43,6 +43,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "failover_wait_seconds": [("5", 5), ("0", 0)],
     "read_seconds_max": [("5", 5), ("0", 0)],
     "write_seconds_max": [("5", 5)],
+    "protected": [("no", False), ("yes", True)],
     "tls_port": [("0", 0)],
     "tls_cert_file": [("/tls/node.crt", "/tls/node.crt")],
     "tls_key_file": [("/tls/node.key", "/tls/node.key")],
@@ -66,6 +67,6 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     ],
 }
 SWITCHES = {
-    "observer", "overwrite_peer", "accept_changes", "protected", "tls_cluster",
+    "observer", "overwrite_peer", "accept_changes", "insecure", "tls_cluster",
     "accept_unproven", "dedicated", "drill",
 }  # fmt: skip

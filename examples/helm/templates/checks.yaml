@@ -63,7 +63,7 @@ templates, so neither is protected.
     {{- $risks = append $risks (printf "groups goes from %d to %d. Applications need a cluster client, and the present data of each group must fit into %s." $before $after (include "pyraft-fast.maxmemory" .)) }}
   {{- end }}
   {{- $wantsTls := not (empty .Values.tls.existingSecret) }}
-  {{- if ne $wantsTls (has "--tls-cluster" $flags) }}
+  {{- if ne $wantsTls (has "--tls-port=5010" $flags) }}
     {{- $risks = append $risks "TLS is switched on or off. Clients must follow, and nodes with TLS need --accept-unproven in extraArgs to talk to those without." }}
   {{- end }}
 {{- end }}

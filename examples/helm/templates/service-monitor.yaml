@@ -39,6 +39,14 @@ spec:
     {{- range until (int .Values.groups) }}
     - port: http{{ include "pyraft-fast.suffix" . }}
       interval: 10s
+      {{- with $.Values.tls.existingSecret }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ $name }}-0.{{ $name }}-nodes.{{ $.Release.Namespace }}.svc # pods are scraped by IP
+        ca: {secret: {name: {{ quote . }}, key: ca.crt}}
+        cert: {secret: {name: {{ quote . }}, key: tls.crt}}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+      {{- end }}
       basicAuth:
         username: {name: {{ $metrics }}, key: user}
         password:

@@ -64,7 +64,6 @@ spec:
             - --groups={{ .Values.groups }}
             {{- end }}
             {{- if .Values.tls.existingSecret }}
-            - --tls-cluster
             - --tls-port=5010
             - --tls-cert-file=/tls/tls.crt
             - --tls-key-file=/tls/tls.key

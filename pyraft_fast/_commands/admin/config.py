@@ -112,6 +112,7 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
         shared[SENTINEL_CLIENTS] = wanted.pop(SENTINEL_CLIENTS).lower()
         if shared[SENTINEL_CLIENTS] not in ("yes", "no"):
             raise _refusal(SENTINEL_CLIENTS, "argument must be 'yes' or 'no'")
+    _keep_shared_certificates(node, wanted)
     _read_changes(node.settings, wanted)  # so that nothing invalid gets into the log
     sharing = node.store.changes.share(shared) if shared and node.store.changes.share else None
     if sharing is None:
@@ -132,6 +133,17 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
     answer = Future(words)
     answer.follow(sharing, finish)
     return answer
+
+
+def _keep_shared_certificates(node: AdminHost, wanted: Mapping[str, str]) -> None:
+    """Raise CommandError for other TLS files if there are links, which would keep the old ones."""
+    settings = node.settings
+    if not (settings.tls_cluster or (settings.tls_port and node.get_peers())):
+        return
+    shown = settings.shown()
+    for name, text in wanted.items():
+        if name.startswith("tls-") and name.endswith("-file") and text != shown.get(name, text):
+            raise _refusal(name, "nodes use it too: change the file itself, which is reloaded")
 
 
 def _read_base_steps(text: str) -> str:
@@ -200,8 +212,6 @@ def _check_files(settings: Settings, own: Mapping[str, object]) -> None:
         for other, value in own.items():
             setattr(wanted, other, value)
         try:
-            if settings.tls_cluster and name != "tls_auth_clients":
-                raise ConfigError("nodes use it too: change the file itself, which is reloaded")
             check_change(wanted)
         except ConfigError as error:
             raise _refusal(SETTINGS[name].config, str(error)) from None

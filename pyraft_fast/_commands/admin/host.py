@@ -4,6 +4,7 @@ The node and its parts are built on this package, so we know them only by protoc
 real class, which documents the methods.
 """
 
+from collections.abc import Mapping
 from typing import Any, Protocol
 
 from pyraft_fast._commands.gate import Gate
@@ -80,6 +81,7 @@ class AdminHost(Context, Protocol):
     def engine(self) -> AdminEngine:
         """Reads and purges the log."""
 
+    def get_peers(self) -> Mapping[str, object]: ...
     def info_fields(self) -> dict[str, Any]: ...
     def reset_stats(self) -> None: ...
     def log_warn(self, msg: str) -> None: ...

@@ -1,8 +1,7 @@
 """Turns a configuration file into settings.
 
 Each flag has a directive. A later line overrides an earlier one, except in `ADDING`, and flags
-override the file. Where the file is silent, Redis' defaults for `port`, `bind` and
-`protected-mode` apply.
+override the file. Where the file is silent, Redis' defaults for `port` and `bind` apply.
 
 `read_configuration` gives the values from which the caller builds `Settings`. Three checks need
 those finished settings, so the caller runs them afterwards: `protect_peer_port`, `check_folder` and
@@ -127,7 +126,6 @@ def read_configuration(
         del values["fsync"]
         found.others.append(found.lines["fsync"])
 
-    values.setdefault("protected", True)
     found.overridden = {name: values.pop(name) for name in overridden_by(flags) & values.keys()}
     _choose_address(found, flags)
     _warn_of_ignored(found)
@@ -345,11 +343,11 @@ def _warn_of_ignored(found: Configuration) -> None:
 
 
 def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
-    """Keep strangers off the port for other nodes, if the file keeps them off the clients' port.
+    """Keep even this host's users off the port for nodes, if the file makes clients log in.
 
     Redis has no such port, so its files never mention it. For a node on its own, this returns a
     random cluster secret, so that nobody can connect as a node. It returns None if no protection is
-    needed, if nodes authenticate already, or if the operator has waived that (`accept_unproven`).
+    needed, if there is a secret already, or if the operator has waived it.
 
     Raises ConfigError if the node expects peers, since they could not know the secret. That
     includes a node whose member list names only itself so far (`alone_in_list`).
@@ -357,21 +355,22 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     # A flag that gives another password does not make the file's restriction any weaker.
     values = found.values | found.overridden
     has_login = values.get("password") or values.get("password_file") or values.get("acl_file")
-    has_login = has_login or has_user_lines(settings)
-    # If TLS is on the node's own port, clients have no way in without it.
-    has_tls = values.get("tls_port") and settings.tls_port == settings.port
-    relies_on_protected_mode = settings.protected and not is_loopback(settings.bind_host)
-    restricts_clients = has_login or has_tls or relies_on_protected_mode
-    if settings.has_peer_auth or settings.accept_unproven or not restricts_clients:
+    if (
+        settings.has_secret
+        or settings.accept_unproven
+        or not (has_login or has_user_lines(settings))
+    ):
         return None
 
     port = settings.port + 1
     has_groups = settings.group_count > 1 or settings.group_number is not None
     if settings.ensemble or settings.alone_in_list or has_groups:
+        if settings.insecure:
+            return None
         raise ConfigError(
             f"{found.file} protects port {settings.port}, but anyone could get at the data through "
             f"port {port}, which is for nodes; give all nodes the same `cluster-secret-file`, or "
-            "add `accept-unproven yes` if a firewall protects that port"
+            "add `insecure yes` if a firewall protects that port"
         )
     found.warnings.append(
         f"there is no `cluster-secret-file` to protect port {port}, so other nodes cannot join"

@@ -16,6 +16,7 @@ from pyraft_fast._consensus.transport.handshake import Authenticator, ClientHand
 from pyraft_fast._consensus.transport.replies import ReplyProtocol
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
 from pyraft_fast._runtime.platform import limit_send_queue
+from pyraft_fast._security.secrets import ADD_SECRET
 from pyraft_fast.errors import (
     ClusterDown,
     ConfigError,
@@ -75,13 +76,24 @@ async def connect[Connected: asyncio.BaseProtocol](
     """
     if auth is None:
         return await _connect(protocol, client_address), protocol
+    transport = await _authenticate(protocol, client_address, auth, to)
+    if auth.is_stranger(transport):
+        transport.abort()
+        raise Unreachable(f"{client_address.peer} is not trusted without a secret; {ADD_SECRET}")
+    return transport, protocol
+
+
+async def _authenticate(
+    protocol: asyncio.BaseProtocol, client_address: Address, auth: Authenticator, to: str
+) -> asyncio.Transport:
+    """Try each way to open a connection that `auth` allows. Raises Unreachable."""
     trouble = ""
     for way in auth.ways():
         if not any(way):  # perhaps a node without authentication
-            return await _connect(protocol, client_address), protocol
+            return await _connect(protocol, client_address)
         proven = await _prove(ClientHandshake(protocol, auth, way, to), client_address)
         if not isinstance(proven, Unproven):
-            return proven, protocol
+            return proven
         trouble = trouble or str(proven)
     raise Unreachable(f"{client_address.peer} cannot be contacted: {trouble}")
 

@@ -10,14 +10,15 @@ there is no cluster secret:
 
 The caller proves itself first, so a stranger never receives anything derived from the secret.
 
-A node that has `None` instead of an `Authenticator` skips all this, like releases without
-authentication. While a cluster is switching authentication on (`--accept-unproven`), a caller falls
-back to weaker methods, and every caller is accepted.
+A node without a secret talks only to nodes on its own host, and with `--tls-port` to none. One that
+has `None` instead of an `Authenticator` skips all this (`--insecure`). While a cluster is switching
+authentication on (`--accept-unproven`), a caller falls back to weaker methods, and every caller is
+accepted.
 """
 
 import asyncio
 import logging
-import os
+import ssl
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -25,6 +26,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import astuple
 
 from pyraft_fast._base.serialization import convert
+from pyraft_fast._config.address import address_of, is_same_host
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.transport.frames import Challenge, FrameType, Proof, Prove, Refusal
 from pyraft_fast._consensus.transport.replies import ReplyProtocol
@@ -37,8 +39,10 @@ from pyraft_fast._security.secrets import (
     CALLING,
     NONCE_BYTES,
     Secret,
+    bound_to,
     code_of,
     key_of,
+    new_nonce,
     watch_secret,
 )
 from pyraft_fast._security.tunnel import MutualTunnel, Tunnel, make_buffer
@@ -49,6 +53,13 @@ HANDSHAKE_SECONDS_MAX: Final = 5.0
 PROVING_VERSION: Final = 1
 REFUSED_UNPROVEN: Final = "unproven"
 NO_SECRET: Final = "it asks for a cluster secret: give this one the same --cluster-secret-file"
+NO_TLS: Final = (
+    "it asks for TLS between nodes: start this one with --tls-port too, or that one with "
+    "--accept-unproven"
+)
+STAYS_CLOSED: Final = (
+    "it has no cluster secret to check this node by: give all nodes the same --cluster-secret-file"
+)
 
 
 class Principal(NamedTuple):
@@ -78,11 +89,16 @@ class Authenticator:
         warn = partial(log, logging.WARNING)
         self.who = who
         self.accepts_unproven = settings.accept_unproven
+        self.accepts_plain = self.accepts_unproven or (
+            settings.insecure and not settings.tls_cluster
+        )
+        self.lacks_secret = settings.lacks_secret
+        self._has_tls_clients = bool(settings.tls_port)
         self._secret: Reloadable[Secret] | None = None
         self._contexts: Reloadable[NodeContexts] | None = None
         if settings.has_secret:
             self._secret = watch_secret("cluster secret", settings, warn)
-        if settings.tls_cluster:
+        if settings.has_tls:
             self._contexts = watch_node_contexts("certificate for nodes", settings, warn)
             self._buffer = make_buffer()
             self._handshakes: PendingHandshakes | None = None
@@ -97,6 +113,14 @@ class Authenticator:
         """The accepted keys of the cluster secret; empty if none is required."""
         return [] if self._secret is None else self._secret.get()
 
+    def is_stranger(self, transport: asyncio.BaseTransport) -> bool:
+        """Whether the other end would need a secret, which this node does not have."""
+        if not self.lacks_secret:
+            return False
+        ends = (address_of(transport.get_extra_info(end)) for end in ("peername", "sockname"))
+        # The certificates of clients may come from the same authority as those of nodes.
+        return self._has_tls_clients or not is_same_host(*ends)
+
     def info(self) -> list[dict[str, object]]:
         """Reload the files if they have changed, and describe them for monitoring."""
         found = [] if self._secret is None else [self._secret.info()]
@@ -108,8 +132,10 @@ class Authenticator:
         """The ways to open a connection, in the order in which to try them."""
         key = self.keys[0] if self.keys else b""
         ways = [DialMode(self.has_tls, key)]
+        if self.accepts_plain:
+            ways.append(DialMode(False, key))
         if self.accepts_unproven:
-            ways += [DialMode(False, key), DialMode(False, b"")]
+            ways.append(DialMode(False, b""))
         return list(dict.fromkeys(ways))
 
     def lead_out(self, opening: ClientHandshake) -> Tunnel:
@@ -135,7 +161,7 @@ class Authenticator:
             caller,
             contexts.server,
             self._buffer,
-            verifier=contexts.client,
+            verifier=contexts.client if contexts.is_verifying else None,
             handshakes=self._handshakes,
             failed=failed,
             is_plain_taken=True,
@@ -151,15 +177,17 @@ def make_authenticator(
     settings: Settings, who: Callable[[], Principal], log: Callable[[int, str], None]
 ) -> Authenticator | None:
     """Build the `Authenticator` that the settings ask for, if any. Raises ConfigError."""
-    return Authenticator(settings, who, log) if settings.has_peer_auth else None
+    is_needed = settings.has_secret or settings.has_tls or settings.lacks_secret
+    return Authenticator(settings, who, log) if is_needed else None
 
 
 class ServerHandshake:
     """The accepting side of the handshake."""
 
-    def __init__(self, auth: Authenticator | None, is_encrypted: bool) -> None:
+    def __init__(self, auth: Authenticator | None, transport: asyncio.BaseTransport) -> None:
         self._auth = auth
-        self._is_encrypted = is_encrypted
+        self._tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
+        self._is_stranger = auth is not None and auth.is_stranger(transport)
         self._nonces: list[bytes] = []
         self._caller = ""  # the authenticated caller, and the node it asked for
         self._wanted = ""
@@ -171,8 +199,10 @@ class ServerHandshake:
         auth = self._auth
         if auth is None or auth.accepts_unproven:
             return ""
-        if auth.has_tls and not self._is_encrypted:
-            return "it asks for TLS between nodes: start this one with --tls-cluster, too"
+        if self._is_stranger:
+            return STAYS_CLOSED
+        if auth.has_tls and self._tls is None and not auth.accepts_plain:
+            return NO_TLS
         if auth.keys and not self.is_proven:
             return NO_SECRET
         return ""
@@ -183,7 +213,7 @@ class ServerHandshake:
         auth = self._auth
         if auth is None:
             return False
-        return (self._is_encrypted or not auth.has_tls) and (self.is_proven or not auth.keys)
+        return (self._tls is not None or not auth.has_tls) and (self.is_proven or not auth.keys)
 
     def answer(self, frame: Frame) -> bytes:
         """The answer to PROVE or PROOF. Raises Unproven, or ProtocolError."""
@@ -198,7 +228,7 @@ class ServerHandshake:
         if prove.version != PROVING_VERSION or len(theirs) != NONCE_BYTES:
             raise ProtocolError("unsupported version of the authentication protocol")
         is_asked = self._auth is not None and bool(self._auth.keys)
-        own = os.urandom(NONCE_BYTES) if is_asked else b""
+        own = new_nonce() if is_asked else b""
         self._nonces = [theirs, own] if own else [theirs]
         return encode_frame(FrameType.CHALLENGE, {"nonce": own})
 
@@ -206,14 +236,16 @@ class ServerHandshake:
         auth = self._auth
         who, to = Principal(proof.cluster, proof.nid), proof.to
         keys = [] if auth is None else auth.keys
-        key = key_of(keys, proof.code, CALLING, self._nonces, *who, to)
+        nonces = bound_to(self._tls, self._nonces)
+        key = key_of(keys, proof.code, CALLING, nonces, *who, to)
         if key is None or auth is None:
-            raise Unproven("it has a different cluster secret")
+            in_between = "" if self._tls is None else ", or something in between ends TLS"
+            raise Unproven(f"it has a different cluster secret{in_between}")
         me = auth.who()
         if to not in ("", me.nid):
             raise Unproven(f"there is node {me.nid}")
         self._caller, self._wanted, self.is_proven = who.nid, to, True
-        return _proof(key, CALLED, self._nonces, me, who.nid)
+        return _proof(key, CALLED, nonces, me, who.nid)
 
     def check(self, caller: str, wanted: str) -> None:
         """Raise ProtocolError if a greeting names other nodes than the proof did."""
@@ -239,7 +271,7 @@ class ClientHandshake(ReplyProtocol):
         self._protocol = protocol
         self._auth = auth
         self._to = to
-        self._key = way.key
+        self._has_tls, self._key = way
         self._nonces: list[bytes] = []
         self._transport: Any = None
         loop = asyncio.get_running_loop()
@@ -248,12 +280,15 @@ class ClientHandshake(ReplyProtocol):
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
-        self._nonces = [os.urandom(NONCE_BYTES)]
+        self._nonces = [new_nonce()]
         header = {"version": PROVING_VERSION, "nonce": self._nonces[0]}
         transport.write(encode_frame(FrameType.PROVE, header))
 
     def connection_lost(self, error: Exception | None) -> None:
-        self.fail(Unproven(reason_of(error)))
+        reason = reason_of(error)
+        if self._has_tls and self._transport is None and not isinstance(error, ssl.SSLError):
+            reason += "; if that node has no TLS yet, start this one with --accept-unproven"
+        self.fail(Unproven(reason))
 
     def fail(self, error: Exception) -> None:
         """Fail the handshake."""
@@ -266,7 +301,7 @@ class ClientHandshake(ReplyProtocol):
             raise Unproven(convert(frame.header, Refusal, "a refusal").reason)
         if frame.type == FrameType.CHALLENGE and len(self._nonces) == 1:
             self._prove(convert(frame.header, Challenge, "a challenge").nonce)
-        elif frame.type == FrameType.PROOF and len(self._nonces) == 2:
+        elif frame.type == FrameType.PROOF and len(self._nonces) > 1:
             cluster, nid, to, code = astuple(convert(frame.header, Proof, "a proof"))
             if to != self._auth.who().nid or not key_of(
                 [self._key], code, CALLED, self._nonces, cluster, nid, to
@@ -280,7 +315,8 @@ class ClientHandshake(ReplyProtocol):
         if theirs and not self._key:
             raise Unproven(NO_SECRET)
         if len(theirs) == NONCE_BYTES:
-            self._nonces.append(theirs)
+            tls = self._transport.get_extra_info("ssl_object")
+            self._nonces = bound_to(tls, [*self._nonces, theirs])
             proof = _proof(self._key, CALLING, self._nonces, self._auth.who(), self._to)
             self._transport.write(proof)
         elif self._auth.accepts_unproven or not self._key:

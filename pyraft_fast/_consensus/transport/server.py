@@ -144,7 +144,7 @@ class _Accepted(asyncio.BufferedProtocol):
         self._deadline: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self.address = "?"
-        self.entry = ServerHandshake(host.auth, False)
+        self.entry: ServerHandshake  # once the connection is made
         self.caller: Identity | None = None  # once it has sent its greeting
 
     @property
@@ -160,8 +160,7 @@ class _Accepted(asyncio.BufferedProtocol):
         name = transport.get_extra_info("peername")
         if isinstance(name, tuple):
             self.address = f"{name[0]}:{name[1]}"
-        is_encrypted = transport.get_extra_info("ssl_object") is not None
-        self.entry = ServerHandshake(self._host.auth, is_encrypted)
+        self.entry = ServerHandshake(self._host.auth, transport)
         _enable_keepalive(transport.get_extra_info("socket"))
         if not self._server.opened(self):
             self._server.complain(f"too many connections on the peer port; {self.address} dropped")

@@ -198,7 +198,7 @@ class Links:
             parse_address(address), seconds, limit, self._trust.context
         )
         try:
-            await self._trust.introduce(partial(_ask, line))
+            await self._trust.introduce(partial(_ask, line), line.tls)
         except BaseException:
             line.close()
             raise

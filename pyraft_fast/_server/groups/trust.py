@@ -8,7 +8,6 @@ They meet on the client port, where users can change at any time. So they use th
 Without a secret, a caller needs the rights of an unrestricted client.
 """
 
-import secrets
 import ssl
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
@@ -21,8 +20,10 @@ from pyraft_fast._security.secrets import (
     CALLING,
     NONCE_BYTES,
     Secret,
+    bound_to,
     code_of,
     key_of,
+    new_nonce,
     watch_secret,
 )
 from pyraft_fast._store.words import raw
@@ -35,8 +36,8 @@ ADVICE: Final = "give the nodes of all groups the same --cluster-secret-file"
 class ProofState:
     """How far one incoming connection has got."""
 
-    def __init__(self, nonce: bytes) -> None:
-        self.nonces = [nonce[:NONCE_BYTES], secrets.token_bytes(NONCE_BYTES)]
+    def __init__(self, nonce: bytes, tls: ssl.SSLObject | None) -> None:
+        self.nonces = bound_to(tls, [nonce[:NONCE_BYTES], new_nonce()])
         self.holds = False
 
 
@@ -57,14 +58,17 @@ class Trust:
         """The TLS context for calling another group."""
         return None if self._contexts is None else self._contexts.get().client
 
-    async def introduce(self, ask: Callable[..., Awaitable[Any]]) -> None:
+    async def introduce(
+        self, ask: Callable[..., Awaitable[Any]], tls: ssl.SSLObject | None
+    ) -> None:
         """Run the calling side. Raises RaftException or OSError."""
         if self._secret is None:
             return
-        nonce = secrets.token_bytes(NONCE_BYTES)
-        nonces, secret = [nonce, await ask("HELLO", nonce)], self._secret.get()
-        if not nonces[1] and self._is_optional:
+        nonce = new_nonce()
+        theirs, secret = await ask("HELLO", nonce), self._secret.get()
+        if not theirs and self._is_optional:
             return
+        nonces = bound_to(tls, [nonce, theirs])
         code = await ask("PROVE", code_of(secret[0], CALLING, nonces, PURPOSE))
         if key_of(secret, code, CALLED, nonces, PURPOSE) is None:
             raise NoAuth(f"the called node has another secret; {ADVICE}")

@@ -11,7 +11,7 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
-from pyraft_fast._server.process.protected_mode import exposure
+from pyraft_fast._server.process.protected_mode import check_closed
 from pyraft_fast._server.process.restore import check_backup
 from pyraft_fast._server.process.startup import config_warnings
 from pyraft_fast._store.store import Store
@@ -39,7 +39,7 @@ def report(
     restrict(users, settings, Catalogue(MergedWorker(None, BaseWorker(), RedisWorker()).table))
 
     warnings = [*warnings, *check_files(settings), *config_warnings(settings)]
-    warnings += exposure(settings, users.lets_in)  # ports that strangers could use
+    warnings += check_closed(settings, users.lets_in)
     lines = [f"warning: {text}" for text in warnings]
     if users.configured:
         lines.append(f"users: {', '.join(users.configured)}")

@@ -29,7 +29,7 @@ from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine_calls import EngineCalls
 from pyraft_fast._server.process.engine_requests import OperatorRequests
 from pyraft_fast._server.process.engine_status import EngineStatus, ProgramMachines
-from pyraft_fast._server.process.protected_mode import exposure
+from pyraft_fast._server.process.protected_mode import check_closed
 from pyraft_fast._server.process.restore import finish_adjusting, restored
 from pyraft_fast._server.process.service import NodeService, ProcessPort
 from pyraft_fast._server.process.serving_thread import ServingThread
@@ -145,6 +145,8 @@ class Engine:
         """Lock and prepare the folder, and bind the ports. `_undo_start` cleans up on failure."""
         settings, users = self.settings, self._host.store.databases.users
         restrict(users, settings, Catalogue(self._host.worker_map[0].table))  # loads ACL users
+        for line in check_closed(settings, users.lets_in):
+            self._host.log_warn(line)
         self._lock_fd = self.take_lock()
         startup.clean_folder(settings.folder, settings.nid)
 
@@ -162,8 +164,6 @@ class Engine:
         self._listeners.extend(startup.listen_for_node(settings))
         self.where = Address(*self._listeners[0].getsockname()[:2])
         self.port = self.where.port
-        for line in exposure(settings, users.lets_in):
-            self._host.log_warn(line)
 
     def _start_thread(self) -> None:
         loop = self.thread.open_loop()

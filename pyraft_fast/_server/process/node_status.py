@@ -49,7 +49,7 @@ def members_of(service: NodeService) -> list[dict[str, object]]:
 def _links(settings: Settings) -> str:
     """Describe how nodes authenticate each other."""
     shown = ["secret"] if settings.has_secret else []
-    return ",".join([*shown, "tls"] if settings.tls_cluster else shown) or "open"
+    return ",".join([*shown, "tls"] if settings.has_tls else shown) or "open"
 
 
 def _role(service: NodeService) -> RoleStatus:

@@ -1,79 +1,103 @@
-"""Guards against a node that is open to the network by mistake.
+"""Keeps a node closed until it is opened.
 
-A node has two ports to protect: the clients' port needs a password or certificates, and the next
-one, for other nodes, needs a secret or certificates. At the start we warn if either is reachable
-without. With `--protected`, as in Redis' protected mode, clients from other hosts are also refused
-as long as there is no password.
+Clients on other hosts need a password or a user, as in Redis' protected mode. Nodes on other hosts
+need the cluster secret, which `_consensus.transport.handshake` checks on each connection. TLS
+covers all ports. This module refuses a start that contradicts those rules, and judges clients.
 """
 
-from pyraft_fast._config.address import OPTIONAL, is_loopback
+from typing import Final
+
+from pyraft_fast._config.address import (
+    OPTIONAL,
+    host_of,
+    is_loopback,
+    is_other_host,
+    is_same_host,
+    split_list,
+)
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._server.process.startup import host_of, resolve_host
-from pyraft_fast.errors import Denied
+from pyraft_fast._security.secrets import ADD_SECRET, secret_missing
+from pyraft_fast._server.process.startup import resolve_host
+from pyraft_fast.errors import ConfigError, Denied
+
+# Redis' clients know the first words. The command for Docker uses a variable, like our examples.
+DENIED: Final = (
+    "Redis is running in protected mode because protected mode is enabled and no password is set "
+    "for the default user. Clients on other hosts must log in. Start the node with "
+    "--requirepass-file FILE, or create a user on its own host, or start it with --insecure if you "
+    "trust the network. For a container, this host is another one; start it with: docker run "
+    '-p 5010:5010 -e PYRAFT_FAST_REQUIREPASS="$PASSWORD" pyraft-fast'
+)
 
 
-def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
-    """Return a warning for each way that strangers could access the node.
+def check_closed(settings: Settings, lets_in: bool) -> list[str]:
+    """Return what an operator should know about other hosts. Raises ConfigError.
 
     `lets_in` means that the user `default` needs no password.
     """
+    is_reachable = not all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds)
+    if not settings.insecure:
+        _refuse_plain_port(settings, is_reachable)
+    if settings.lacks_secret:
+        _refuse_members(settings, is_reachable)
+
     warnings = []
-    if settings.has_peer_auth and settings.accept_unproven:
+    has_node_login = settings.has_secret or settings.tls_cluster
+    if settings.accept_unproven:
         warnings.append(
             "--accept-unproven lets nodes connect without authentication; when all nodes have "
             "their secret or certificate, start this one without it"
         )
-    if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
-        return warnings
-
-    if lets_in and _lets_anyone_in(settings) and not settings.protected:
+    elif settings.insecure and not (has_node_login or _is_private(settings.bind_host)):
         warnings.append(
-            f"other hosts can reach port {settings.port}, and it needs no password, so anyone "
-            "can read and change all data. Set one with --requirepass, or keep other hosts out "
-            "with --protected"
+            f"--insecure lets any host join as a node on port {settings.port + 1}, and take all "
+            "data; to stop that, give all nodes the same --cluster-secret-file"
         )
-    if not (settings.has_peer_auth or _is_private(settings.bind_host)):
+    if is_reachable and lets_in and not settings.protected:
         warnings.append(
-            f"other hosts can reach port {settings.port + 1}, so anyone can act as a node of "
-            "this cluster: give all nodes the same --cluster-secret-file"
+            f"any host that can connect to port {settings.port} can read and change all data; to "
+            "stop that, set a password with --requirepass-file"
         )
     return warnings
+
+
+def _refuse_plain_port(settings: Settings, is_reachable: bool) -> None:
+    # Clients' certificates would mean nothing beside a plain port, even on this host.
+    if settings.tls_port == settings.port:
+        return
+    if settings.tls_port or (settings.tls_cluster and is_reachable):
+        raise ConfigError(
+            f"this node has TLS, but port {settings.port} would serve all data without it; start "
+            f"it with --tls-port {settings.port}, or with `port 0` in a redis.conf. While clients "
+            "still need the plain port, add --insecure"
+        )
+
+
+def _refuse_members(settings: Settings, is_reachable: bool) -> None:
+    """Raise ConfigError if a node without a secret is told of members that it must not trust."""
+    listed = [address for _, address in settings.others]
+    listed += split_list(settings.group_seeds) if settings.group_seeds else []
+    if listed and settings.tls_port:
+        raise ConfigError(
+            f"with TLS alone, the certificate of any client would make a node; {ADD_SECRET}"
+        )
+    for address in listed:
+        is_other = is_other_host(host_of(address))
+        # The names of containers resolve only once those run.
+        if is_other or (is_other is None and is_reachable):
+            raise ConfigError(secret_missing(address))
 
 
 def _is_private(host: str) -> bool:
     return is_loopback(host) or is_loopback(resolve_host(host))
 
 
-def _lets_anyone_in(settings: Settings) -> bool:
-    """Whether the settings demand neither `--requirepass` nor a certificate on the main port.
-
-    An ACL rule may still disable the user `default` or give it a password, so check `lets_in` too.
-    """
-    # If TLS has a port of its own, the main port still takes clients without a certificate.
-    is_certified = settings.tls_port == settings.port and settings.tls_auth_clients == "yes"
-    return settings.password is None and not is_certified
-
-
 def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) -> Denied | None:
-    """Return Redis' error for a client that protected mode keeps out, or None.
+    """Return the error for a client that may not be `default` without a password, or None.
 
-    `lets_in` means that the user `default` needs no password. `peer` and `local` are the two ends
-    of the connection. A node on 10.0.0.1 does not listen on loopback, so clients on its machine
-    connect from 10.0.0.1 to 10.0.0.1. A connection whose ends have the same IP address therefore
-    counts as local.
-
-    Unlike in `exposure`, client certificates do not take the place of a password here.
+    `lets_in` means that this user has none. `peer` and `local` are the two ends of the connection.
+    A client's certificate takes no password's place, since its authority may sign for anybody.
     """
-    host = host_of(peer)
-    if not (settings.protected and lets_in):
-        return None
-    is_same_host = host != "" and host == host_of(local)
-    if is_loopback(host) or is_same_host:
-        return None
-    return Denied(
-        "Redis is running in protected mode because protected mode is enabled and no password is "
-        "set for the default user. In this mode connections are only accepted from the node's own "
-        "host. If you want to connect from external computers, start the node with "
-        "--requirepass, or without --protected, or send 'CONFIG SET protected-mode no' from the "
-        "host that it runs on."
-    )
+    if settings.protected and lets_in and not is_same_host(peer, local):
+        return Denied(DENIED)
+    return None

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
 from pyraft_fast._base.refusals import NodePortInUse
-from pyraft_fast._config.address import ANYWHERE, OPTIONAL, for_both_families, is_loopback
+from pyraft_fast._config.address import ANYWHERE, OPTIONAL, for_both_families, host_of, is_loopback
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import idle_nids
@@ -178,11 +178,6 @@ def _address_warnings(settings: Settings) -> list[str]:
             f"{settings.bind}; add {host} to the addresses to bind"
         ]
     return []
-
-
-def host_of(address: str) -> str:
-    """The host in HOST:PORT."""
-    return address.rpartition(":")[0].strip("[]")
 
 
 def _lists_other_machines(settings: Settings) -> bool:

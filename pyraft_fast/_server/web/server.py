@@ -2,18 +2,10 @@
 
 It asks the serving loop for figures at most ten times a second, which costs that loop a fraction of
 a millisecond. While the loop is busy, the last figures are shown with their age. Requests are
-limited in size, number and time, and only GET is served.
-
-If other hosts can reach the port, the page and the metrics need a user who may call `INFO`.
-Probes are open to everybody and answer with a single line. The state of a machine is stored data,
-so it needs a user who may read it, wherever the request comes from. So do Redis keys. Error
-messages and slow commands may quote data and arguments, so they need a user who may read the slow
-log. No other route gets them (`public_figures`).
+limited in size, number and time, and only GET is served. `access` says who may see what.
 """
 
 import asyncio
-import base64
-import ipaddress
 import json
 import os
 import socket
@@ -23,7 +15,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import resources
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from aiohttp import hdrs, web
 from aiohttp.web_protocol import RequestHandler
@@ -35,9 +27,12 @@ from pyraft_fast._base.limits import (
     HTTP_REQUESTS_MAX,
 )
 from pyraft_fast._config.address import is_loopback
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._output.public_figures import public_figures
+from pyraft_fast._server.web.access import Access, KnownUsers
 from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
+from pyraft_fast._server.web.https import Https
 from pyraft_fast._server.web.key_search import PAGE_KEYS, find_keys
 from pyraft_fast._server.web.metrics import expose
 from pyraft_fast._server.web.processes import usage_of
@@ -49,7 +44,6 @@ ANSWER_SECONDS: Final = 1.0  # how long to wait for the serving loop
 FRESH_SECONDS: Final = 0.1  # requests share figures up to this age
 END_SECONDS: Final = 1.0  # for requests in progress when the node stops
 BUSY: Final = "the node is busy: a handler has run for more than a second"
-PROXIED: Final = (hdrs.FORWARDED, hdrs.X_FORWARDED_FOR, "X-Real-IP")
 HEADERS: Final = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
@@ -73,17 +67,7 @@ PAGE: Final = {
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-class Credentials(NamedTuple):
-    """The identity that a request claims."""
-
-    login: str
-    password: str
-
-
-ANYBODY: Final = Credentials("default", "")
-
-
-class WebHost(Protocol):
+class WebHost(KnownUsers, Protocol):
     """The server's interface to its node."""
 
     @property
@@ -93,10 +77,6 @@ class WebHost(Protocol):
     @property
     def reloading(self) -> str:
         """The reason to expect that a new release replaces this process, or ""."""
-
-    @property
-    def knows_users(self) -> bool:
-        """Whether the node has started far enough to check a password."""
 
     def observe(self) -> Future:
         """Return a future of the figures of `_server.process.usage`."""
@@ -110,21 +90,17 @@ class WebHost(Protocol):
     def slow_commands(self, login: str) -> Future:
         """Return a future of the slowest recent commands, as this user may see them."""
 
-    def may_view(self, name: str, password: str) -> bool:
-        """Whether this user may see the figures."""
-
-    def may_call(self, name: str, words: list[str]) -> bool:
-        """Whether this user may run a built-in command."""
-
 
 class Web:
     """Serves one node on `listener` from `start` to `stop`."""
 
-    def __init__(self, node: WebHost, listener: socket.socket) -> None:
+    def __init__(self, node: WebHost, settings: Settings, listener: socket.socket) -> None:
         self._node = node
         self._listener = listener
         self.is_private = is_loopback(str(listener.getsockname()[0]))  # to this host
+        self._https = Https(settings) if settings.tls_port else None
         self._loop = asyncio.new_event_loop()
+        self._access = Access(node, settings, self.is_private)
         self._thread = threading.Thread(target=self._run, name="pyraft-http", daemon=True)
         self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
         self._history = SampleHistory()
@@ -166,9 +142,9 @@ class Web:
         )
         try:
             loop.run_until_complete(runner.setup())
-            server = loop.run_until_complete(
-                loop.create_server(partial(self._connect, runner.server), sock=self._listener)
-            )
+            plain = partial(self._connect, runner.server)
+            connect = plain if self._https is None else self._https.around(plain, loop)
+            server = loop.run_until_complete(loop.create_server(connect, sock=self._listener))
             loop.run_forever()
             server.close()
             for connection in list(self._connections):
@@ -221,43 +197,15 @@ class Web:
         if self._next > now + 10 / HTTP_REQUESTS_MAX:
             await asyncio.sleep(self._next - now)
         try:
-            self._check(request)
+            self._access.check(request)
             response = await handler(request)
         except web.HTTPException as error:
             response = web.Response(status=error.status, text=f"{error.reason}\n")
-            for name in (hdrs.WWW_AUTHENTICATE, hdrs.ALLOW):
+            for name in (hdrs.WWW_AUTHENTICATE, hdrs.ALLOW, hdrs.LOCATION):
                 if name in error.headers:
                     response.headers[name] = error.headers[name]
         response.headers.update(HEADERS)
         return response
-
-    def _check(self, request: web.Request) -> None:
-        """Refuse unauthorised users, and foreign host names on loopback (DNS rebinding)."""
-        if self.is_private and not _is_own_name(request.host):
-            raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
-        if self.is_private or request.path in ("/livez", "/readyz", "/serving", "/leader"):
-            return
-        if not self._node.knows_users:
-            raise web.HTTPServiceUnavailable(reason="the node is starting")
-        given = _login_of(request)
-        if not self._node.may_view(given.login, given.password):
-            raise _log_in(request, "Log in as a user who may call INFO")
-
-    async def _check_reader(self, request: web.Request, words: list[str]) -> str:
-        """Return the name of a request's user. Refuses the request unless they may run the command.
-
-        A user without a password counts only on this host, and only if clients need no TLS.
-        Otherwise this port could reveal what a firewall or a certificate protects on the other.
-        """
-        has_tls, given = (await self._needed())["tls_port"], _login_of(request)
-        if not self._node.knows_users:
-            raise web.HTTPServiceUnavailable(reason="the node is starting")
-        is_local = self.is_private and not any(name in request.headers for name in PROXIED)
-        if (has_tls or not is_local) and self._node.may_view(given.login, ""):
-            raise _log_in(request, "Log in as a user who has a password")
-        if self._node.may_view(*given) and self._node.may_call(given.login, words):
-            return given.login
-        raise _log_in(request, f"Log in as a user who may call INFO, and {words[0]} for these data")
 
     async def _page(self, request: web.Request) -> web.Response:
         body, kind = self._pages[request.path]
@@ -297,26 +245,27 @@ class Web:
     async def _state(self, request: web.Request) -> web.Response:
         query = request.query
         machine = query.get("machine", "")
-        await self._check_reader(request, ["RAFT.STATE", machine])
+        self._access.check_reader(request, ["RAFT.STATE", machine])
         offset = _number_in(request, "from", 0)
         page = self._node.preview(machine, query.get("part", ""), offset, query.get("key"))
         return _answer(await value_of(page))
 
     async def _keys(self, request: web.Request) -> web.Response:
-        login = await self._check_reader(request, ["SCAN", "0"])
+        login = self._access.check_reader(request, ["SCAN", "0"])
         database = _number_in(request, "database", 0)
         if database:
-            await self._check_reader(request, ["SELECT", str(database)])
+            self._access.check_reader(request, ["SELECT", str(database)])
         count = min(max(_number_in(request, "count", PAGE_KEYS), 1), PAGE_KEYS)
         step = self._node.search_keys(login, database, request.query.get("match") or "*")
         return _answer(await find_keys(step, _number_in(request, "cursor", 0), count))
 
     async def _slow(self, request: web.Request) -> web.Response:
-        login = await self._check_reader(request, ["SLOWLOG", "GET"])
+        login = self._access.check_reader(request, ["SLOWLOG", "GET"])
         return _answer(await value_of(self._node.slow_commands(login)))
 
     async def _errors(self, request: web.Request) -> web.Response:
-        await self._check_reader(request, ["SLOWLOG", "GET"])
+        self._access.check_reader(request, ["SLOWLOG", "GET"])
+        await self._needed()
         return web.json_response(errors_of(self._private_info))
 
     # Figures
@@ -367,23 +316,6 @@ def _answer(value: object) -> web.Response:
     return web.json_response(value)
 
 
-def _login_of(request: web.Request) -> Credentials:
-    """The user name and password of HTTP Basic authentication, or else the default user's."""
-    scheme, _, encoded = request.headers.get(hdrs.AUTHORIZATION, "").partition(" ")
-    try:
-        name, colon, password = base64.b64decode(encoded, validate=True).decode().partition(":")
-    except ValueError:
-        return ANYBODY
-    return Credentials(name, password) if colon and scheme.lower() == "basic" else ANYBODY
-
-
-def _log_in(request: web.Request, reason: str) -> web.HTTPException:
-    if "quiet" in request.query:  # the page asks by itself, so the browser must not prompt
-        return web.HTTPForbidden(reason=reason)
-    challenge = 'Basic realm="pyraft-fast", charset="UTF-8"'
-    return web.HTTPUnauthorized(reason=reason, headers={hdrs.WWW_AUTHENTICATE: challenge})
-
-
 def _probe(why_not: str) -> web.Response:
     return web.Response(status=503 if why_not else 200, text=f"{printable(why_not) or 'ok'}\n")
 
@@ -401,15 +333,3 @@ def _why_not_leader(info: dict[str, Any]) -> str:
     if info["role"] == "leader":
         return str(info["unready"])
     return f"this node is {info['role']}; the leader is {info['leader_nid'] or 'unknown'}"
-
-
-def _is_own_name(host: str) -> bool:
-    """Whether a Host header is localhost or an IP address."""
-    name = host.rpartition(":")[0] if host[-1:].isdigit() and ":" in host else host
-    if name in ("", "localhost") or name.endswith(".localhost"):
-        return True
-    try:
-        ipaddress.ip_address(name.strip("[]"))
-    except ValueError:
-        return False
-    return True

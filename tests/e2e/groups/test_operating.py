@@ -244,7 +244,9 @@ def test_a_program_whose_handler_has_no_keys_does_not_become_a_group(tmp_path):
 def test_groups_talk_over_tls(tmp_path):
     authority = Authority(tmp_path)
     cert, key = authority.sign("node")
+    (secret := tmp_path / "secret").write_text("0123456789abcdef" * 4)
     flags = "--tls-port={port}", f"--tls-cert-file={cert}", f"--tls-key-file={key}"
+    flags += (f"--cluster-secret-file={secret}",)
     options = {
         "ssl": True,
         "ssl_ca_certs": authority.file,

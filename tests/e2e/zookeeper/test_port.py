@@ -289,7 +289,7 @@ def test_the_port_asks_for_tls_and_a_certificate_if_the_node_does(tmp_path: Path
     authority = Authority(tmp_path)
     cert, key = authority.sign("node")
     files = {"tls_cert_file": cert, "tls_key_file": key, "tls_ca_cert_file": authority.file}
-    with make(tmp_path / "node", tls_port=free_port(), **files) as node:
+    with make(tmp_path / "node", tls_port=free_port(), insecure=True, **files) as node:
         port = node.settings.zookeeper_port
         with pytest.raises((EOFError, ConnectionError)):
             zk.Client(port)

@@ -1,18 +1,22 @@
 """Handler tables, merging, callbacks, and workers that listen on their own address."""
 
+import contextlib
 import socket
 import threading
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pyraft_fast._commands.table import CALLBACKS, spec_of
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._security.certificates import ClientContexts
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
+from tests.support.certificates import Authority
 from tests.unit.commands.fake_node import FakeNode
 
 
@@ -223,6 +227,12 @@ class LineProtocol:
 class ProposingNode(FakeNode):
     """Runs the worker's handlers at once."""
 
+    def check_peer(self, client: socket.socket) -> None:
+        pass
+
+    def tls_context(self) -> Any:
+        return ClientContexts(self.settings).for_mode("yes")
+
     def propose(self, words: Any, worker_offset: int = 0) -> Any:
         self.calls.append(worker_offset)
         return self.worker.table.resolve(words[0]).function(self, words)
@@ -356,6 +366,32 @@ def test_relaying_gives_the_password(listening: Any) -> None:
     finally:
         asking.shutdown()
         asking.join(10)
+
+
+def test_a_second_port_has_the_nodes_tls_and_relays_through_it(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.sign("node")
+    files = {"tls_cert_file": cert, "tls_key_file": key, "tls_ca_cert_file": authority.file}
+    worker = Worker("127.0.0.1:0")
+    worker.handler = {"long": [lambda node, words: len(words[1]), "r", 1, 1]}
+    node, leader = ProposingNode(worker), FakeNode()
+    node.settings = Settings(node.nid, node.addr, tls_port=5010, **files)
+    worker.start(node)
+    try:
+        leader.addr = f"127.0.0.1:{worker._listener.port - 2}"
+        assert worker.relay_cmd(leader, ["long", "x" * 300_000], 2) == 300_000
+        with connect(worker) as plain, contextlib.suppress(ConnectionResetError):
+            plain.sendall(b"LONG x\r\n")
+            assert not plain.recv(100).startswith(b":1")
+        with authority.context("idle").wrap_socket(
+            connect(worker), server_hostname="127.0.0.1"
+        ) as idle:
+            worker.shutdown()
+            with contextlib.suppress(OSError):
+                assert idle.recv(100) == b""
+    finally:
+        worker.shutdown()
+        worker.join(10)
 
 
 def test_errors_of_writing_an_answer_name_the_handler() -> None:

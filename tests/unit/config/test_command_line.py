@@ -530,4 +530,4 @@ def test_a_flag_that_overrides_the_files_password_keeps_the_peer_port_closed(
     Path("other").write_text("other")
     Path("redis.conf").write_text("protected-mode no\nrequirepass sesame\n")
     settings = raft.make_default_node(argv=["--config", "redis.conf", flag, "other"]).settings
-    assert settings.password == "other" and settings.has_peer_auth
+    assert settings.password == "other" and settings.has_secret

@@ -169,7 +169,7 @@ def test_the_address_follows_from_bind_and_port(
         ("port 0\nunixsocket redis.sock", "port 0 needs a tls-port"),
         (f"{TLS}port 0\ntls-port 6390\naddress 127.0.0.1:5010", "allows only TLS"),
         ("bind 127.0.0.1\nrequirepass sesame\nmembers 127.0.0.1:5020", "cluster-secret-file"),
-        ("bind 10.0.0.1\nmembers 10.0.0.2:6379", "through port 6380"),
+        ("requirepass sesame\nmembers 10.0.0.2:6379", "through port 6380"),
     ],
 )
 def test_a_bad_line_is_named_without_its_password(
@@ -225,8 +225,8 @@ def test_check_reports_and_changes_nothing(load: Load, capsys: pytest.CaptureFix
 
 
 def test_a_password_also_closes_the_port_for_nodes(load: Load) -> None:
-    assert not load("bind 127.0.0.1").has_peer_auth
-    assert load("bind 127.0.0.1\nrequirepass sesame").has_peer_auth
+    assert not load("bind 127.0.0.1").has_secret
+    assert load("bind 127.0.0.1\nrequirepass sesame").has_secret
     assert load(f"{TLS}bind 127.0.0.1\ntls-replication yes\ntls-cluster no").tls_cluster
 
 

@@ -56,6 +56,7 @@ BAD: dict[str, list[str]] = {
     "failover_wait_seconds": ["-1", "1m"],
     "read_seconds_max": ["-1", "1m"],
     "write_seconds_max": ["0", "1m"],
+    "protected": ["maybe"],
     "tls_port": ["-1", "65536", "x"],
     "tls_auth_clients": ["perhaps"],
     "sentinel_name": ["", "my master", "x" * 129, "a\n"],

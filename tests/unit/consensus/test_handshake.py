@@ -1,7 +1,10 @@
 """Nodes prove that they belong to the same cluster before anything else they send is used."""
 
 import asyncio
+import contextlib
+import os
 import socket
+import ssl
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -10,12 +13,13 @@ import pytest
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._consensus.transport import server
+from pyraft_fast._consensus.transport import handshake, server
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.handshake import Principal, make_authenticator
 from pyraft_fast._consensus.transport.identity import Hello, Identity
 from pyraft_fast._native._wire import FrameReader, encode_frame
+from pyraft_fast._security import secrets
 from pyraft_fast._security.secrets import CALLED, CALLING, code_of
 from pyraft_fast.errors import RaftException
 from tests.support.certificates import BOTH, SERVER_ONLY, Authority
@@ -305,6 +309,88 @@ def test_a_caller_without_a_client_certificate_is_still_checked(tmp_path: Path, 
             await ask(Address("127.0.0.1", two.port), "PROBE", {}, 5.0, one.auth)
 
     run_with([one, two], test)
+
+
+def with_tls(nid: str, signer: Authority, **given: Any) -> Host:
+    """A node with `--tls-port`, whose certificate is from `signer`."""
+    cert, key = signer.sign(nid)
+    files = {"tls_cert_file": cert, "tls_key_file": key, "tls_ca_cert_file": signer.file}
+    return with_auth(nid, **{"tls_port": 6380, **files, **given})
+
+
+def test_a_certificate_without_a_secret_makes_no_node(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    client, node = with_tls("n1", authority, insecure=True), with_tls("n2", authority)
+    node.answers = client.answers = lambda op, args: {"op": op}
+
+    async def test() -> None:
+        with pytest.raises(RaftException, match="has no cluster secret"):
+            await ask(Address("127.0.0.1", node.port), "PROBE", {}, 5.0, client.auth)
+        with pytest.raises(Unreachable, match="not trusted without a secret"):
+            await ask(Address("127.0.0.1", client.port), "PROBE", {}, 5.0, node.auth)
+
+    run_with([client, node], test)
+
+
+async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.suppress(OSError), contextlib.closing(writer):
+        while data := await reader.read(65536):
+            writer.write(data)
+
+
+@pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
+@pytest.mark.parametrize("has_authority", [True, False])
+def test_another_certificate_of_the_authority_cannot_sit_between_nodes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, has_authority: bool
+) -> None:
+    authority = Authority(tmp_path)
+    given = {"cluster_secret": SECRET, "tls_protocols": version}
+    if not has_authority:
+        given |= {"tls_ca_cert_file": None, "tls_auth_clients": "no"}
+    one, two = with_tls("n1", authority, **given), with_tls("n2", authority, **given)
+    two.answers = lambda op, args: {"op": op}
+    serving = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    serving.load_cert_chain(*authority.sign("between"))
+
+    async def pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        calling = authority.context("between")
+        theirs = await asyncio.open_connection("127.0.0.1", two.port + 1, ssl=calling)
+        await asyncio.gather(relay(reader, theirs[1]), relay(theirs[0], writer))
+
+    async def test() -> None:
+        direct = Address("127.0.0.1", two.port)
+        assert await ask(direct, "PROBE", {}, 5.0, one.auth) == {"op": "PROBE"}
+        async with await asyncio.start_server(pass_on, "127.0.0.1", 0, ssl=serving) as between:
+            relayed = Address("127.0.0.1", between.sockets[0].getsockname()[1] - 1)
+            with pytest.raises(Unreachable, match="something in between ends TLS"):
+                await ask(relayed, "PROBE", {}, 5.0, one.auth)
+
+            # The relay itself works: nodes that bind nothing, like those of 0.11, get through.
+            monkeypatch.setattr(handshake, "new_nonce", lambda: os.urandom(secrets.NONCE_BYTES))
+            assert await ask(relayed, "PROBE", {}, 5.0, one.auth) == {"op": "PROBE"}
+
+    run_with([one, two], test)
+
+
+def test_insecure_permits_a_plain_link_but_still_asks_for_the_secret(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    lenient = with_tls("n1", authority, cluster_secret=SECRET, insecure=True)
+    strict = with_tls("n2", authority, cluster_secret=SECRET)
+    plain, stranger = with_auth("n3", cluster_secret=SECRET), with_auth("n4", insecure=True)
+
+    async def test() -> None:
+        for other in (strict, plain):
+            await until(link(lenient, other))
+            await until(link(other, lenient))
+        for caller, called, said in [
+            (stranger, lenient, "asks for a cluster secret"),
+            (plain, strict, "asks for TLS"),
+            (strict, plain, "has no TLS yet"),
+        ]:
+            with pytest.raises(RaftException, match=said):
+                await ask(Address("127.0.0.1", called.port), "PROBE", {}, 5.0, caller.auth)
+
+    run_with([lenient, strict, plain, stranger], test)
 
 
 def test_a_byte_order_mark_is_no_part_of_the_secret() -> None:

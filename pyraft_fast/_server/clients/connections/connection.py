@@ -145,9 +145,10 @@ class Connection(Requester):
 
         self.info.born = self.info.seen = self.front.clock
         self.id = self.front.register(self)
-        refusal = self.permissions.begin(self) if self.id else TooManyClients()
-        if refusal is not None:
-            self.emit(refusal)
+        if self.id:
+            self.permissions.begin(self)
+        else:
+            self.emit(TooManyClients())
             self.close()
             self.flush()
 

@@ -37,7 +37,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.groups.interface import ProofState
 from pyraft_fast._store.rules import SCOPED_KEYS
-from pyraft_fast.errors import RaftException, TryAgain, WrongPass
+from pyraft_fast.errors import NoAuth, RaftException, TryAgain, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY
 
@@ -76,8 +76,12 @@ class ClientIdentity(Caller):
         return rules_at_login
 
     def begin_proof(self, nonce: bytes) -> ProofState:
-        self.proof = ProofState(nonce)
+        transport = self._connection().transport
+        self.proof = ProofState(nonce, transport.get_extra_info("ssl_object"))
         return self.proof
+
+    def login_error(self) -> RaftException:
+        return self._permissions.stranger_error(self._connection()) or super().login_error()
 
     def denial(self, command: Signature, words: Any) -> RaftException | None:
         connection = self._connection()
@@ -121,6 +125,8 @@ class Permissions:
         front = self._front
         try:
             return answer()
+        except NoAuth as error:
+            raise self.stranger_error(connection) or error from None
         except WrongPass:
             if front.gate.startup is not None:  # the password may be newer than our copy
                 raise self._startup_access.refusal()[0] from None
@@ -152,20 +158,34 @@ class Permissions:
         user = words[at] if len(words) > 2 else DEFAULT
         self.users.denials.record(PASSWORD, TOPLEVEL, name, user, describe(connection))
 
+    def stranger_error(self, connection: Connection) -> RaftException | None:
+        """Return protected mode's error if this client may not be `default`, which has no password.
+
+        It may still log in as another user, or prove that it is a node of another group.
+        """
+        peer, local = connection.info.peer, local_address(connection)
+        return self._refuse_stranger(self.users.lets_in, peer, local)
+
     def become(self, connection: Connection, user: User) -> None:
-        """Record that a client has authenticated as this user."""
+        """Record that a client has authenticated as this user. Raises Denied."""
+        if user.name == DEFAULT and (refusal := self.stranger_error(connection)):
+            raise refusal
+        self._log_in(connection, user)
+
+    def _log_in(self, connection: Connection, user: User) -> None:
         connection.caller.log_in(user, is_provisional=self._front.gate.startup is not None)
         subscriptions.update_screen(connection)
 
-    def begin(self, connection: Connection) -> RaftException | None:
-        """Treat a client as new. Returns an error if protected mode keeps it out."""
+    def begin(self, connection: Connection) -> None:
+        """Treat a client as new."""
         connection.identify(ClientIdentity(self, connection))
-        self.become(connection, self.users.known[DEFAULT])
-        if not self.users.lets_in:  # `default` needs a password
+        self._log_in(connection, self.users.known[DEFAULT])
+        if not self._lets_in(connection):
             connection.caller.log_out()
-        return self._refuse_stranger(
-            self.users.lets_in, connection.info.peer, local_address(connection)
-        )
+
+    def _lets_in(self, connection: Connection) -> bool:
+        """Whether this client is `default` without logging in."""
+        return self.users.lets_in and self.stranger_error(connection) is None
 
     def review(self) -> None:
         """Check the logins from before the node caught up, now that it knows the current users.
@@ -179,8 +199,10 @@ class Permissions:
             rules_at_login = caller.end_provisional()
             if rules_at_login is None or rules_at_login == caller.user.encode():
                 continue
-            if connection.last_command or self.begin(connection) is not None:
+            if connection.last_command:
                 self._close(connection)
+            else:
+                self.begin(connection)
 
     # Authorization
 
@@ -308,7 +330,7 @@ class Permissions:
                 continue
 
             # A node that replays its log passes through old rules, which must let nobody in.
-            is_open = self.users.lets_in and self._front.gate.startup is None
+            is_open = self._lets_in(connection) and self._front.gate.startup is None
             caller.user_changed(user, is_let_in=user.name == DEFAULT and is_open)
             subscriptions.update_screen(connection)
             if caller.is_restricted:

@@ -1,7 +1,7 @@
 """Serves clients on a node's listening sockets, each either plain or with TLS.
 
-A listener uses TLS if its port is `--tls-port`. If that is the main port too, there is no plain
-access. Certificates and the password are reloaded when their files change, without a restart.
+A listener uses TLS if its port is `--tls-port`. That is the main port, unless `--insecure` lets
+it be another. Certificates and the password are reloaded when their files change.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from typing import Final
 from pyraft_fast._config.passwords import is_pipe
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._security.certificates import ClientContexts, files_of, reason_of
+from pyraft_fast._security.certificates import ClientContexts, reason_of, watch_client_contexts
 from pyraft_fast._security.handshakes import PendingHandshakes
 from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast._security.tunnel import make_buffer
@@ -65,13 +65,7 @@ class Ports:
 
         self._context: Reloadable[ClientContexts] | None = None
         if settings.tls_port:
-            self._context = Reloadable(
-                "certificate for clients",
-                lambda: ClientContexts(settings),
-                ClientContexts.check_successor,  # decides whether new files may replace the old
-                lambda: files_of(settings),
-                logger.warning,
-            )
+            self._context = watch_client_contexts(settings, logger.warning)
             self._buffer = make_buffer()  # all TLS clients share it for receiving
             # When too many handshakes are pending, the oldest is closed. That limit must be reached
             # before peers that connect and stay silent have taken all descriptors.

@@ -1,86 +1,124 @@
-"""What a node reports when it is reachable from outside, and which clients protected mode bars."""
+"""Which starts and which clients a node refuses. tests/e2e/other_hosts has real networks."""
 
 import socket
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pyraft_fast._config import address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.process import protected_mode
-from pyraft_fast._server.process.protected_mode import exposure, refuse_stranger
+from pyraft_fast._server.process.protected_mode import check_closed, refuse_stranger
+from pyraft_fast.errors import ConfigError
 from tests.unit.server.fake import running
 
-SECRET = "a secret that only nodes know"
+HERE, THERE, LOOPBACK = "192.0.2.1:5010", "192.0.2.2:5010", "127.0.0.1:5010"
+SECRET = {"cluster_secret": "a secret that only nodes know"}
 FILES = {"tls_cert_file": "a", "tls_key_file": "b", "tls_ca_cert_file": "c"}
+TLS = {"tls_port": 5010, **FILES}
+DENIED = "-DENIED Redis is running in protected mode"
+
+
+@pytest.fixture
+def hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+    others = {"192.0.2.1": False, "127.0.0.1": False, "192.0.2.2": True}
+    monkeypatch.setattr(protected_mode, "is_other_host", others.get)
+
+
+@pytest.mark.usefixtures("hosts")
+@pytest.mark.parametrize(
+    ("own", "given", "said"),
+    [
+        (HERE, {"ensemble": THERE}, "192.0.2.2:5010 is on another host"),
+        (HERE, {"ensemble": THERE, "password": "x"}, "is on another host"),
+        (LOOPBACK, {"ensemble": THERE}, "is on another host"),
+        (HERE, {"ensemble": "not-started-yet:5010"}, "is on another host"),
+        (HERE, {"group_number": 1, "group_seeds": THERE}, "is on another host"),
+        (LOOPBACK, {"ensemble": "127.0.0.1:5020", **TLS}, "certificate of any client"),
+        (LOOPBACK, {**TLS, **SECRET, "tls_port": 6380}, "port 5010 would serve all data"),
+        (HERE, {**FILES, **SECRET, "tls_cluster": True}, "port 5010 would serve all data"),
+    ],
+)
+def test_a_start_that_would_be_open_is_refused_unless_it_is_insecure(
+    own: str, given: dict[str, Any], said: str
+) -> None:
+    with pytest.raises(ConfigError, match=f"{said}.*--insecure"):
+        check_closed(Settings("1", own, **given), lets_in=False)
+    check_closed(Settings("1", own, **given, insecure=True), lets_in=False)
+
+
+@pytest.mark.usefixtures("hosts")
+@pytest.mark.parametrize(
+    ("own", "given", "warnings"),
+    [
+        (HERE, {}, []),
+        (HERE, TLS, []),
+        (HERE, {"ensemble": "192.0.2.1:5020,127.0.0.1:5030"}, []),
+        (HERE, {"ensemble": THERE, **SECRET, **TLS}, []),
+        (LOOPBACK, {"ensemble": "mistyped:5010"}, []),
+        (LOOPBACK, {"insecure": True}, []),
+        (HERE, {"insecure": True}, ["--cluster-secret-file", "--requirepass-file"]),
+        (HERE, {"insecure": True, "password": "x"}, ["--cluster-secret-file"]),
+        (HERE, {"protected": False}, ["--requirepass-file"]),
+        (HERE, {"ensemble": THERE, "accept_unproven": True, **SECRET}, ["--accept-unproven"]),
+    ],
+)
+def test_only_a_port_that_was_opened_on_purpose_gets_a_warning(
+    own: str, given: dict[str, Any], warnings: list[str]
+) -> None:
+    lines = check_closed(Settings("1", own, **given), lets_in="password" not in given)
+    assert all(word in line for word, line in zip(warnings, lines, strict=True))
 
 
 @pytest.mark.parametrize(
-    ("address", "given", "said"),
-    [
-        ("127.0.0.1:5010", {}, []),
-        ("[::1]:5010", {}, []),
-        ("192.168.2.7:5010", {"bind": "127.0.0.1"}, []),
-        ("192.168.2.7:5010", {}, ["--requirepass", "--cluster-secret-file"]),
-        ("127.0.0.1:5010", {"bind": "0.0.0.0"}, ["--requirepass", "--cluster-secret-file"]),
-        ("192.168.2.7:5010", {"password": "x"}, ["--cluster-secret-file"]),
-        ("192.168.2.7:5010", {"protected": True}, ["--cluster-secret-file"]),
-        ("192.168.2.7:5010", {"cluster_secret": SECRET}, ["--requirepass"]),
-        ("192.168.2.7:5010", {"tls_cluster": True, "tls_port": 5010, **FILES}, []),
-        ("192.168.2.7:5010", {"tls_port": 5020, "password": "x", **FILES}, ["secret-file"]),
-        ("127.0.0.1:5010", {"cluster_secret": SECRET, "accept_unproven": True}, ["unproven"]),
-    ],
+    ("given", "is_kept_out"),
+    [({}, True), (TLS, True), ({"password": "x"}, False), ({"insecure": True}, False)],
 )
-def test_an_exposed_port_is_reported_with_the_flag_that_protects_it(
-    monkeypatch: pytest.MonkeyPatch, address: str, given: dict[str, Any], said: list[str]
-) -> None:
-    def look_up(name: str, port: int, **_: object) -> list[object]:
-        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (name, port))]
-
-    monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    lines = exposure(Settings("1", address, **given))
-    assert len(lines) == len(said)
-    assert all(word in line for word, line in zip(said, lines, strict=True))
+def test_protected_mode_keeps_other_hosts_out(given: Any, is_kept_out: bool) -> None:
+    settings, lets_in = Settings("1", HERE, **given), "password" not in given
+    for peer in (THERE, "[fe80::7]:4000"):
+        assert bool(refuse_stranger(settings, lets_in, peer, HERE)) == is_kept_out
+    for peer in ("127.0.0.1:4000", "[::1]:4000", "192.0.2.1:4000"):
+        assert refuse_stranger(settings, lets_in, peer, HERE) is None
 
 
-@pytest.mark.parametrize(
-    ("given", "kept_out"),
-    [
-        ({"protected": True}, ["192.168.2.8:4000", "[fe80::7]:4000"]),
-        ({"protected": True, "password": "x"}, []),
-        ({}, []),
-    ],
-)
-def test_protected_mode_keeps_other_machines_out(given: Any, kept_out: list[str]) -> None:
-    settings = Settings("1", "192.168.2.7:5010", **given)
-    peers = ["192.168.2.8:4000", "[fe80::7]:4000", "127.0.0.1:4000", "[::1]:4000"]
-    peers.append("192.168.2.7:4000")
-    lets_in = settings.password is None
-    refused = {peer: refuse_stranger(settings, lets_in, peer, settings.addr) for peer in peers}
-    assert [peer for peer, error in refused.items() if error is not None] == kept_out
-    for error in filter(None, refused.values()):
-        assert error.wire().startswith("DENIED Redis is running in protected mode because ")
-
-
-def test_protected_mode_tells_a_refused_client_why_and_closes_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Any, Any]]:
+    """A client on a node's own host, and a function that connects one from another host."""
     with running(tmp_path) as node, node.client() as inside:
-        assert inside.ask("CONFIG SET protected-mode yes") == "OK"
-        monkeypatch.setattr(protected_mode, "is_loopback", lambda host: False)
-        with node.client() as other:
-            assert other.ask("PING") == "PONG", "it comes from the node's own address"
-        elsewhere = partial(socket.create_connection, source_address=("127.0.0.2", 0))
-        monkeypatch.setattr(socket, "create_connection", elsewhere)
-        with node.client() as other:
-            assert other.reply().startswith("-DENIED Redis is running in protected mode")
-            assert other.ended()
+        monkeypatch.setattr(address, "is_loopback", lambda host: False)
+        connect = partial(socket.create_connection, source_address=("127.0.0.2", 0))
+        assert inside.ask("PING") == "PONG", "it comes from the node's own address"
+        monkeypatch.setattr(socket, "create_connection", connect)
+        yield inside, node.client
+
+
+def test_a_client_on_another_host_cannot_become_a_default_user_without_a_password(
+    elsewhere: tuple[Any, Any],
+) -> None:
+    inside, connect = elsewhere
+    with connect() as other:
+        for command in ("GET a", "HELLO 3", "AUTH default x", "HELLO 3 AUTH default x"):
+            assert other.ask(command).startswith(DENIED), command
+        assert other.ask("RESET") == "RESET"
+        assert inside.ask("ACL SETUSER default nopass") == "OK"
+        assert other.ask("GET a").startswith(DENIED)
+
+        assert inside.ask("CONFIG SET protected-mode no") == "OK"
+        with connect() as later:
+            assert later.ask("PING") == "PONG"
+
+
+def test_a_client_on_another_host_logs_in_with_a_user_or_a_password(
+    elsewhere: tuple[Any, Any],
+) -> None:
+    inside, connect = elsewhere
+    assert inside.ask("ACL SETUSER shop on >word +@all") == "OK"
+    with connect() as other:
+        assert other.ask("AUTH shop word", "PING") == ["OK", "PONG"]
+        assert other.ask("AUTH default x").startswith(DENIED)
         assert inside.ask("ACL SETUSER default resetpass >secret") == "OK"
-        with node.client() as other:
-            assert other.ask("AUTH secret", "PING") == ["OK", "PONG"], "who knows it may come in"
-        assert (
-            inside.ask("ACL SETUSER default nopass", "CONFIG SET protected-mode no") == ["OK"] * 2
-        )
-        with node.client() as other:
-            assert other.ask("PING") == "PONG"
+        assert other.ask("AUTH secret", "ACL WHOAMI") == ["OK", "default"]

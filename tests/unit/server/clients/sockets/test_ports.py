@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._server.process.protected_mode import exposure
+from pyraft_fast._server.process.protected_mode import check_closed
 from pyraft_fast.errors import StartError
 from tests.unit.server.fake import running
 
@@ -30,5 +30,6 @@ def test_an_address_that_is_not_optional_must_exist(tmp_path: Path) -> None:
 
 
 def test_a_second_address_exposes_only_the_port_for_clients() -> None:
-    (warning,) = exposure(Settings("1", "127.0.0.1:5010", bind=f"127.0.0.1 {ABSENT}"))
-    assert "can reach port 5010" in warning
+    settings = Settings("1", "127.0.0.1:5010", bind=f"127.0.0.1 {ABSENT}", insecure=True)
+    (warning,) = check_closed(settings, lets_in=True)
+    assert "port 5010" in warning

@@ -1,0 +1,1 @@
+"""Nodes on hosts of their own, which are network namespaces."""
