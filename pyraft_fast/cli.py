@@ -147,7 +147,7 @@ def run_node(argv: Sequence[str]) -> int:
 def dump_files(argv: Sequence[str]) -> int:
     """Print a node's files, one record per line."""
     parser = FlagParser(prog="pyraft-fast dump", description=dump_files.__doc__)
-    parser.add_argument("file", nargs="+", help="a raft_*.log or raft_*.dat file")
+    parser.add_argument("file", nargs="+", help="a raft_*.wal, raft_*.log or raft_*.dat file")
     for name in parser.parse_args(argv).file:
         for line in lines(name):
             _put_out(line + "\n")

@@ -158,6 +158,7 @@ def node_of(
     own = own_arguments(args)
     node.settings.config_file = os.path.abspath(own.raft_config) if own.raft_config else ""
     node.settings.redis_files = getattr(own, "raft_redis_files", {})
+    node.settings.redis_refusal = getattr(own, "raft_redis_refusal", "")
     if own.load:
         node.load(own.load)
         if node.settings.load and _is_own_snapshot(own.load, node.settings):

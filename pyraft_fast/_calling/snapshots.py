@@ -24,6 +24,7 @@ from pyraft_fast._commands.upgrades import raise_old_level
 from pyraft_fast._ipc.spawn import interpreter
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._output.progress import ProgressLine
+from pyraft_fast._storage.barrier import restored_fingerprint
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._storage.names import NodeFile, nids, restored_nids
 from pyraft_fast._storage.snapshot import read_items, read_meta
@@ -73,7 +74,7 @@ def open_snapshot[M: Machine](
 def _restored_in(path: str) -> str:
     """The snapshot in a folder that `restore` has made and no node has used yet, or else `path`."""
     listed = os.listdir(path) if os.path.isdir(path) else []
-    restored = restored_nids(listed)
+    restored = [nid for nid in restored_nids(listed) if restored_fingerprint(path, nid)]
     if len(restored) == 1 and not nids(listed):
         return NodeFile.LOAD.path(path, restored[0])
     return path

@@ -361,7 +361,8 @@ class Settings:
     expect: int | None = _setting(
         "--expect N",
         "number of founding nodes, if a name in -e resolves to several. An example is -i HOSTNAME "
-        "-a :5010 -e raft-headless:5010 --expect 3",
+        "-a :5010 -e raft-headless:5010 --expect 3. Without -e, --expect 1 founds a cluster at "
+        "once, even if another one still counts on this node",
         number(1, MEMBERS_MAX, "nodes"),
     )
     folder: str = _setting(
@@ -817,6 +818,8 @@ class Settings:
     config_file: str = field(default="", init=False)  # the file that the settings came from
     # That file's directives that name Redis' data files, such as `dbfilename`.
     redis_files: dict[str, str] = field(default_factory=dict, init=False)
+    # Why data of Redis in the folder keep this node from founding an empty cluster.
+    redis_refusal: str = field(default="", init=False)
     alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
     # Values from CONFIG SET for parameters that only Redis has (`_commands.admin.parameters`).
     hints: dict[str, str] = field(default_factory=dict, init=False)
@@ -992,13 +995,14 @@ class Settings:
         """
         names = [name for name, setting in SETTINGS.items() if not setting.secret]
         # It needs these two secrets, because it makes the connections to the other nodes.
-        names += ["cluster_secret", "tls_key_file_pass", "load", "segment_bytes"]
+        names += ["cluster_secret", "tls_key_file_pass", "load", "redis_refusal", "segment_bytes"]
         return {name: getattr(self, name) for name in names}
 
     @classmethod
     def from_serving(cls, given: Mapping[str, Any]) -> Settings:
         """Rebuild and check the settings that `for_consensus` has given. Raises ConfigError."""
-        own = {"load", "segment_bytes"} & set(given)  # the constructor does not take these
+        # The constructor does not take these.
+        own = {"load", "redis_refusal", "segment_bytes"} & set(given)
         try:
             settings = cls(**{name: value for name, value in given.items() if name not in own})
         except TypeError as error:

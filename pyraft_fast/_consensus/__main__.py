@@ -36,7 +36,7 @@ async def collect_garbage() -> None:
     """Collect by the clock too, because Python's thresholds count objects and not bytes.
 
     A TLS connection that has ended can leave a cycle of a few objects with large buffers. While a
-    peer is down we dial every second, and would grow by 11 MB a minute. A collection is quick,
+    peer is down we keep dialling, and would grow by 180 KB each time. A collection is quick,
     since the objects from startup are frozen.
     """
     while True:

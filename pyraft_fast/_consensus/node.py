@@ -13,10 +13,10 @@ A start goes like this, here with a snapshot at 900 and a log that ends at 962:
 So a node takes part in Raft while its data are still loading. If only this process was restarted,
 the serving process may be further along, and publishing continues from there.
 
-A node without a log first joins or founds a cluster (`membership.join`). Either way it writes a
-log, and then starts from that like any other node. If it has to ask other nodes, it sends `Ready`
-beforehand, with cluster 0. Batches that arrive before there is a driver are dropped, and requested
-again later with RESEND.
+A node without a log first joins or founds a cluster (`membership.join`, or `former_cluster` if it
+has no list). Either way it writes a log, and then starts from that like any other node. If it has
+to ask other nodes, it sends `Ready` beforehand, with cluster 0. Batches that arrive before there is
+a driver are dropped, and requested again later with RESEND.
 """
 
 import asyncio
@@ -38,13 +38,15 @@ from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.history_keeper import HistoryKeeper, history_files
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
+from pyraft_fast._consensus.log.renaming import rename_log
 from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
 from pyraft_fast._consensus.membership import drill, rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
+from pyraft_fast._consensus.membership.former_cluster import FormerCluster
 from pyraft_fast._consensus.membership.id_claims import IdClaims
 from pyraft_fast._consensus.membership.idle_data import refusal_to_found
-from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, Probe, ProbeReply
+from pyraft_fast._consensus.membership.join import Bootstrap, Join, Joiner, Probe, ProbeReply
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
 from pyraft_fast._consensus.membership.other_hosts import refuse_other_hosts
 from pyraft_fast._consensus.membership.relocation import Relocation
@@ -81,6 +83,7 @@ from pyraft_fast._native._wire import Frame
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftConfig, Role
+from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import (
@@ -133,6 +136,7 @@ class ConsensusNode:
         self._control: Control | None = None  # set along with the driver
         self._purge: FilePurge | None = None  # likewise
         self._joiner: Joiner | None = None
+        self._has_reported_joining = False
         self._founding_backup = ""  # the backup on which this process has seen its cluster founded
         self._founders: tuple[str, ...] = ()  # and the nodes that took part
         self._recovered: recovery.RecoveredState | None = None
@@ -144,6 +148,8 @@ class ConsensusNode:
         self.server = PeerServer(self)
         self.links = PeerLinks(self, self._rng)
         self._other_clusters = OtherClusters(self.log)
+        self._former_cluster = FormerCluster(settings, system.disk, self.log, self.auth)
+        self._renaming_due = asyncio.Event()
         self._relocation = Relocation(settings, system.disk)
         self._id_claims = IdClaims()
 
@@ -173,6 +179,8 @@ class ConsensusNode:
         if found.log is None:
             await self._find_cluster(found)
             found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
+        else:
+            await loop.run_in_executor(None, self._former_cluster.refuse_second, found.log.cluster)
 
         start = rollback_detector.number_of_start(self._system.wall_ms(), self._rng)
         recovered = await loop.run_in_executor(
@@ -212,6 +220,8 @@ class ConsensusNode:
         self._spawn(promises.lower())
         self._watch = FileWatch(driver, recovered.wal, settings.folder, settings.nid, self._lock)
         self._spawn(self._watch.run())
+        self._spawn(rename_log(self._renaming_due, driver, recovered.wal, settings, self._pool))
+        self._spawn(self._former_cluster.watch(self.identity.cluster, lambda: raft.membership))
         if settings.replace_after_seconds:
             self._spawn(replace_silent(driver, settings.replace_after_seconds))
         announcer = Announcer(
@@ -228,64 +238,81 @@ class ConsensusNode:
         cluster = new_cluster_id(self._rng)
         self.identity = self.identity._replace(incarnation=incarnation)
         loop = asyncio.get_running_loop()
-        found_cluster = partial(
-            recovery.found_cluster, settings, system, found, cluster, incarnation
-        )
-        data = ", with the data of its backup" if settings.backup else ""
 
         # A missing log does not prove that this node is new. If there are signs of earlier data, it
         # may join a cluster, but must not found an empty one in their place.
         lost = await loop.run_in_executor(None, recovery.lost_log, settings, system.disk)
         if self._lock is not None and not self._lock.is_in_place:  # this process was restarted
             raise StartError(f"the files in {settings.folder} were removed while the node ran")
-        if lost:
-            refusal: StartError | None = recovery.refuse_founding(lost)
-        else:
-            refusal = await loop.run_in_executor(None, refusal_to_found, settings, system.disk)
-
-        if not settings.others:
-            if refusal is not None:
-                raise refusal
-            if settings.observer:
-                raise StartError(
-                    "a node without a vote cannot found a cluster: name a member of one with -e"
-                )
-            self.log(logging.INFO, f"founding cluster {cluster:016x} of one node{data}")
-            await loop.run_in_executor(None, found_cluster, 1)
-            return
-
-        self._report_ready(0, incarnation, 1, None)
-        self._parent.role("joining", 0, "", "", False)
-        joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
-        if lost:
-            self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
-        is_restored = False
-        if settings.backup:
-            is_restored = await loop.run_in_executor(
-                None, recovery.is_restored, settings, system.disk
-            )
-        verdict = await joiner.run(refusal, is_restored)
-        if settings.backup and joiner.founders:
-            self._founding_backup, self._founders = settings.backup, joiner.founders
+        is_restored = bool(settings.backup) and await loop.run_in_executor(
+            None, recovery.is_restored, settings, system.disk
+        )
+        search = self._search_list if settings.others else self._search_alone
+        verdict = await search(lost, is_restored)
+        ending = names.WAL if verdict.has_wal else names.LOG
 
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
-            self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
-            await loop.run_in_executor(None, found_cluster, verdict.voters)
+            size = f"for {count} nodes" if settings.others else "of one node"
+            data = ", with the data of its backup" if settings.backup else ""
+            self.log(logging.INFO, f"founding cluster {cluster:016x} {size}{data}")
+            create = partial(recovery.found_cluster, settings, system, found, cluster, incarnation)
+            await loop.run_in_executor(None, create, count, ending)
             return
 
         self.log(logging.INFO, f"joined cluster {verdict.cluster:016x}")
-        if settings.backup and not joiner.is_backup_shared:
+        if settings.backup and not (self._joiner and self._joiner.is_backup_shared):
             self.log(
                 logging.WARNING,
-                "the listed nodes have a cluster already, and this node takes its data: the file "
+                "the other nodes have a cluster already, and this node takes its data: the file "
                 "given with -l or to `restore` is not loaded. To start over from that file, stop "
                 "all nodes, move their folders away, and load it on a node that all others name "
                 "with -e",
             )
         await loop.run_in_executor(
-            None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
+            None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation, ending
         )
+
+    async def _search_list(self, lost: str, is_restored: bool) -> Join | Bootstrap:
+        """Join the cluster of the listed nodes, or agree with them on founding one."""
+        settings = self._settings
+        self._report_joining(lost)
+        joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
+        verdict = await joiner.run(partial(self._find_refusal, lost), is_restored)
+        if settings.backup and joiner.founders:
+            self._founding_backup, self._founders = settings.backup, joiner.founders
+        return verdict
+
+    async def _search_alone(self, lost: str, is_restored: bool) -> Join | Bootstrap:
+        """Join a cluster that still counts on this node, or else decide to found one."""
+        settings = self._settings
+        is_on_purpose = is_restored or settings.expect or settings.drill
+        # Nobody can know the address of a node that takes any free port.
+        if settings.port and not is_on_purpose and await self._former_cluster.is_called():
+            self._report_joining(lost)
+            if found := await self._former_cluster.rejoin(self.identity):
+                return found
+        if refusal := await self._find_refusal(lost):
+            raise refusal
+        if settings.observer:
+            raise StartError(
+                "a node without a vote cannot found a cluster: name a member of one with -e"
+            )
+        return Bootstrap(1, has_wal=True)
+
+    async def _find_refusal(self, lost: str) -> StartError | None:
+        if lost:
+            return recovery.refuse_founding(lost)
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(None, refusal_to_found, self._settings, self._system.disk)
+
+    def _report_joining(self, lost: str) -> None:
+        """Let the serving process start, since the search may take any time."""
+        self._report_ready(0, self.identity.incarnation, 1, None)
+        self._has_reported_joining = True
+        self._parent.role("joining", 0, "", "", False)
+        if lost:
+            self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
 
     def _run(self, recovered: recovery.RecoveredState, raft: Raft) -> Driver:
         """Become a running member, now that the files have been read."""
@@ -318,7 +345,7 @@ class ConsensusNode:
             HistoryKeeper(settings, self._system, recovered.wal, self._pool, self.log),
         )
 
-        if self._joiner is None:  # otherwise `_find_cluster` has sent it
+        if not self._has_reported_joining:
             self._report_ready(
                 identity.cluster, identity.incarnation, recovered.start, recovered.snapshot
             )
@@ -369,6 +396,8 @@ class ConsensusNode:
                 self._publisher.waiters_changed(has_waiters)
                 if driver is not None:
                     driver.raft.waiters_changed(has_waiters)
+            case pipe.RenameLog():
+                self._renaming_due.set()
             case pipe.StatusRequest(request_id):
                 self._parent.done(request_id, self._status())
             case _ if driver is not None:
@@ -551,6 +580,7 @@ class ConsensusNode:
         driver = self._driver
         identity = self.identity if driver is not None else self.identity._replace(cluster=0)
         removed = () if driver is None else driver.raft.committed_membership.removed
+        self._former_cluster.greeted(hello, identity.cluster)
         refusal = judge_hello(identity, hello, removed)
         if refusal is not None or driver is None:
             return refusal
@@ -619,7 +649,7 @@ class ConsensusNode:
         return {}
 
     def _probe_answer(self) -> ProbeReply:
-        if self._driver is None:
+        if self._driver is None or self._recovered is None:
             if self._joiner is not None:
                 return self._joiner.answer()
             raise TryAgain(f"node {self.identity.nid} is still starting")
@@ -636,6 +666,7 @@ class ConsensusNode:
             self._founders,
             leader,
             self._founding_backup,
+            has_wal=self._recovered.wal.ending == names.WAL,
         )
 
     def log(self, level: int, text: str) -> None:

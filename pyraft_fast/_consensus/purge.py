@@ -5,19 +5,18 @@ covers them, `drop` deletes everything before the cut. Neither keeps any state.
 """
 
 import asyncio
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.driver import Driver
+from pyraft_fast._consensus.log.between_writes import between_writes
 from pyraft_fast._consensus.log.wal import Wal
-from pyraft_fast._consensus.log.writer import CallJob
 from pyraft_fast._storage.history import delete_history
 from pyraft_fast._storage.leftovers import delete_leftovers
 from pyraft_fast._storage.snapshot import prune
-from pyraft_fast.errors import StorageError, TryAgain
+from pyraft_fast.errors import TryAgain
 
 COMMIT_SECONDS_MAX: Final = 2.0
 POLL_SECONDS: Final = 0.02
@@ -36,7 +35,7 @@ class FilePurge:
 
     async def cut(self) -> int:
         """Begin a new segment, and return the last entry before it. Raises RaftException."""
-        sequence = await self._between_writes(self._wal.begin_segment)
+        sequence = await between_writes(self._driver.disk, self._wal, self._wal.begin_segment)
         # Until the entries before it are committed, a new leader may replace them with fewer.
         for _ in range(round(COMMIT_SECONDS_MAX / POLL_SECONDS)):
             last = self._wal.last_before(sequence)
@@ -57,7 +56,7 @@ class FilePurge:
         driver.drop_old_files(last)
         if driver.raft.log.first <= last or driver.publisher.named not in ("", newest.path):
             return False
-        await self._between_writes(partial(self._wal.compact, last + 1))
+        await between_writes(driver.disk, self._wal, partial(self._wal.compact, last + 1))
         await asyncio.get_running_loop().run_in_executor(self._pool, self._delete, newest.path)
         driver.disk_space.check(is_due=True)
         return True
@@ -68,22 +67,3 @@ class FilePurge:
         prune(self._folder, self._nid, [newest], 1, disk)
         delete_history(disk, self._folder, self._nid)
         delete_leftovers(disk, self._folder, self._nid)  # last, because it syncs the folder
-
-    async def _between_writes(self, call: Callable[[], int]) -> int:
-        """Run `call` as the log's writer. Its error stops the node only if the log is dead."""
-        outcome: list[int | StorageError] = []
-        done = asyncio.Event()
-
-        def run() -> None:
-            try:
-                outcome.append(call())
-            except StorageError as error:
-                if not self._wal.is_alive:
-                    raise
-                outcome.append(error)
-
-        self._driver.disk.submit(CallJob(run, done.set))
-        await done.wait()
-        if isinstance(outcome[0], StorageError):
-            raise outcome[0]
-        return outcome[0]

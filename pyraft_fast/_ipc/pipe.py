@@ -133,6 +133,10 @@ class HasWaiters(ToConsensus):
     has_waiters: bool
 
 
+class RenameLog(ToConsensus):
+    """The cluster's level rules out release 0.11, so the segments can get their new ending."""
+
+
 class ChangeRequest(ToConsensus):
     """Request a membership change. `addr` may be ""."""
 
@@ -285,6 +289,7 @@ _TYPES: Final[dict[int, type[Message]]] = {
     20: EntriesRequest,
     21: CutRequest,
     22: DropRequest,
+    23: RenameLog,
     33: Ready,
     34: RoleStatus,
     35: Resend,

@@ -19,6 +19,7 @@ from pyraft_fast._config.address import (
 )
 from pyraft_fast._config.files import directives, environment
 from pyraft_fast._config.files.identity import choose_nid
+from pyraft_fast._config.files.redis_data import redis_refusal
 from pyraft_fast._config.flags import LOCAL_ADDRESS
 from pyraft_fast._config.passwords import is_pipe
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
@@ -312,13 +313,16 @@ def _complete(
         default = socket.gethostname() if args.nid else args.addr
         args.nid = choose_nid(default, args.addr, args.folder, args.ensemble_map)
     settings = Settings(args.nid, args.addr, args.ensemble_map, **_keywords(args))
+    args.raft_redis_files = {} if file is None else file.redis_files()
+    is_folder_chosen = bool(file or default_folder or args.folder != Settings.folder)
+    if not args.load:
+        settings.redis_refusal = redis_refusal(settings, args.raft_redis_files, is_folder_chosen)
+    args.raft_redis_refusal = settings.redis_refusal
     if file is None:
         return settings, []
     if (secret := directives.protect_peer_port(file, settings)) is not None:
         args.cluster_secret = settings.cluster_secret = secret
     directives.check_folder(file, settings)
-    directives.warn_of_redis_data(file, settings)
-    args.raft_redis_files = file.redis_files()
     return settings, file.warnings
 
 

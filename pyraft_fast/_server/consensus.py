@@ -103,6 +103,9 @@ class Consensus(ProposalSink, Protocol):
     def set_has_waiters(self, has_waiters: bool) -> None:
         """Ask for each commit without delay, while local clients wait for others' writes."""
 
+    def rename_log(self) -> None:
+        """Have `*.log` files renamed to `*.wal`; see `pipe.RenameLog`."""
+
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
 

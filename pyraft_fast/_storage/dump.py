@@ -50,7 +50,7 @@ def lines(path: str, disk: Disk = OS_DISK) -> Iterator[str]:
         return _pyraft_lines(path)
     if snapshot.MAGIC.encode() in top or path.endswith(names.SNAPSHOT):
         return _snapshot_lines(path, disk)
-    if b"pyraft-fast log" in top or path.endswith(names.LOG):
+    if b"pyraft-fast log" in top or path.endswith(names.SEGMENT_ENDINGS):
         return _log_lines(path, disk)
     raise StorageError(f"{path} is neither a log nor a snapshot of this program")
 

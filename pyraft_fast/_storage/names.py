@@ -3,14 +3,15 @@
 All files of a node are in one folder. The node id is quoted, so `_`, `/` or `.` in an id cannot
 make two nodes share a name or put a file outside the folder.
 
-    raft_<nid>_<first index, 10 digits>.log            a log segment
-    raft_<nid>_<first index, 10 digits>.<sequence>.log the same, if that name was taken
+    raft_<nid>_<first index, 10 digits>.wal            a log segment; below level 12 it ends in .log
+    raft_<nid>_<first index, 10 digits>.<sequence>.wal the same, if that name was taken
     raft_<nid>_<epoch seconds>_<index>.dat             a snapshot
     raft_<nid>_<epoch seconds>_<index>.dat.tmp         a snapshot being written
-    raft_<nid>_<number>.log.tmp                        a segment being prepared
+    raft_<nid>_<number>.wal.tmp                        a segment being prepared
     raft_<nid>_<index>_<term>_<bytes>.part             a snapshot being received
     raft_<nid>.load                                    the backup that a new cluster starts from
-    raft_<nid>.restore                                 which backup `restore` put there
+    raft_<nid>.restore                                 which backup `restore` put there; once there
+                                                       is a log, both files are its `barrier`
     raft_<nid>_....history                             a file for restores; see `history`
     raft_<nid>....kept                                 a file that was in the way, and is not used
     raft_<nid>.lock                                    locked while the node runs
@@ -22,6 +23,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.unadjusted                              what a restore has left to the first start
     raft_<nid>.discarded.dat                           the data that a repair replaced
     raft_<nid>.diverged                                why a node with wrong data was stopped
+    raft_<nid>.second                                  the node has founded a second cluster
     raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.promise                                 an election timeout above the default
     raft_<nid>.call                                    the machine's write that is running
@@ -37,6 +39,7 @@ segments can start at the same index.
 import hashlib
 import os
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
@@ -45,7 +48,9 @@ from urllib.parse import quote, unquote
 from pyraft_fast._base.limits import NID_BYTES_MAX
 from pyraft_fast.errors import StorageError
 
-LOG = ".log"
+WAL = ".wal"
+LOG = ".log"  # the only ending that release 0.11 knows; see `_consensus.log.renaming`
+SEGMENT_ENDINGS = (WAL, LOG)
 SNAPSHOT = ".dat"
 TEMPORARY = ".tmp"
 PARTIAL = ".part"
@@ -53,7 +58,7 @@ KEPT = ".kept"
 BACKUP = "before-recover-"
 SOCKET_NAME_BYTES_MAX = 80  # a socket's path has at most 107
 
-_SEGMENT = re.compile(r"raft_([^_]+)_(\d{10,20})(?:\.(\d{1,20}))?\.log", re.ASCII)
+_SEGMENT = re.compile(r"raft_([^_]+)_(\d{10,20})(?:\.(\d{1,20}))?\.(?:wal|log)", re.ASCII)
 _SNAPSHOT = re.compile(r"raft_([^_]+)_(\d{1,20})_(\d{1,20})\.dat", re.ASCII)
 _PARTIAL = re.compile(r"raft_([^_]+)_(\d{1,20})_(\d{1,20})_(\d{1,20})\.part", re.ASCII)
 _LOAD = re.compile(r"raft_([^_]+)\.load", re.ASCII)
@@ -76,6 +81,7 @@ class NodeFile(Enum):
     PROMISE = "promise"
     RECOVER = "recover"
     RESTORE = "restore"
+    SECOND = "second"
     UNADJUSTED = "unadjusted"
     USERS = "users"
 
@@ -147,10 +153,20 @@ def prefix(nid: str) -> str:
     return f"raft_{quoted(nid)}_"
 
 
-def segment_name(nid: str, first_index: int, sequence: int = 0) -> str:
+def segment_name(nid: str, first_index: int, sequence: int = 0, ending: str = WAL) -> str:
     """The name of a segment; a `sequence` other than 0 makes it unique among equal indexes."""
     unique = f".{sequence}" if sequence else ""
-    return f"{prefix(nid)}{first_index:010d}{unique}{LOG}"
+    return f"{prefix(nid)}{first_index:010d}{unique}{ending}"
+
+
+def as_wal(name: str) -> str:
+    """A segment's name or path, with the ending WAL."""
+    return name.removesuffix(LOG) + WAL if name.endswith(LOG) else name
+
+
+def ending_of(segment_names: Iterable[str]) -> str:
+    """The ending for a log's next segment. A renaming that has begun is never taken back."""
+    return WAL if any(name.endswith(WAL) for name in segment_names) else LOG
 
 
 def snapshot_name(nid: str, epoch_seconds: int, index: int) -> str:
@@ -165,7 +181,7 @@ def partial_name(nid: str, index: int, term: int, total_bytes: int) -> str:
 
 def temporary_segment_name(nid: str, number: int) -> str:
     """The name of a segment being prepared; `number` is unique within a process."""
-    return f"{prefix(nid)}{number}{LOG}{TEMPORARY}"
+    return f"{prefix(nid)}{number}{WAL}{TEMPORARY}"
 
 
 def outcome_names(nid: str) -> tuple[str, str]:
@@ -232,7 +248,7 @@ def nids(names: list[str]) -> list[str]:
 
 
 def restored_nids(names: list[str]) -> list[str]:
-    """The ids of the nodes that have a backup to start from among `names`."""
+    """The ids of the nodes that have a backup to start from among `names`, or a `barrier`."""
     return [unquoted(match[1]) for name in names if (match := _LOAD.fullmatch(name))]
 
 
@@ -256,13 +272,13 @@ def renamed(names: list[str], nid: str) -> list[str]:
         for name in names
         if name.startswith(start)
         and _SEGMENT.match(name)
-        and not name.endswith((LOG, TEMPORARY, KEPT))
+        and not name.endswith((*SEGMENT_ENDINGS, TEMPORARY, KEPT))
     ]
 
 
 def temporary_segments(names: list[str], nid: str) -> list[str]:
     """This node's unfinished segments among `names`. They never contain data."""
-    return _leftovers(names, nid, LOG + TEMPORARY)
+    return _leftovers(names, nid, WAL + TEMPORARY, LOG + TEMPORARY)
 
 
 def temporary_snapshots(names: list[str], nid: str) -> list[str]:
@@ -280,6 +296,6 @@ def joined(folder: str, name: str) -> str:
     return os.path.join(folder, name)
 
 
-def _leftovers(names: list[str], nid: str, ending: str) -> list[str]:
+def _leftovers(names: list[str], nid: str, *endings: str) -> list[str]:
     start = prefix(nid)
-    return sorted(name for name in names if name.startswith(start) and name.endswith(ending))
+    return sorted(name for name in names if name.startswith(start) and name.endswith(endings))

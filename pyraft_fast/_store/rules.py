@@ -180,3 +180,4 @@ KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as 
 SCOPED_KEYS: Final = 12
 BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
+WAL_FILES: Final = 12  # a node renames its `*.log` files to `*.wal`

@@ -325,4 +325,4 @@ class InMemoryConsensus:
         """Do nothing, for the methods about read leases, shared memory, files and the process."""
 
     add = is_behind = lease = snapshot_taken = fetch = clock = set_has_waiters = _do_nothing
-    release = shutdown = kill = close = _do_nothing
+    rename_log = release = shutdown = kill = close = _do_nothing

@@ -194,6 +194,7 @@ class Node:
         self.output = folder.with_name(folder.name + ".out")
         self.flags: list[str] = []
         self.env: dict[str, str] = {}  # extra environment variables for every start
+        self.listens_first = False  # if new and alone, it takes the time to hear of a cluster
         folder.mkdir(parents=True, exist_ok=True)
 
     @property
@@ -213,6 +214,10 @@ class Node:
         command += [] if self.host == self.bind else ["--bind", self.bind]
         command += ["--dir", str(self.folder), *self.flags]
         given = {**self.env, **(env or {})}
+        # A list may also be in a file or a variable, and another release may lack the flag.
+        is_plain = not given and not any(word == "-e" or ".conf" in word for word in command)
+        if is_plain and not self.listens_first:
+            command += ["--expect", "1"]
         with self.output.open("ab") as out:
             self.process = subprocess.Popen(
                 command,

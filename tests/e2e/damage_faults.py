@@ -33,7 +33,7 @@ def _ended(scene: Scene) -> Node:
 def bit_flip_in_log(scene: Scene) -> None:
     """The node must name the file and refuse to start. With an empty folder, it rejoins."""
     node = _ended(scene)
-    path = max(node.folder.glob("*.log"), key=lambda path: path.name)
+    path = max(node.folder.glob("*.wal"), key=lambda path: path.name)
     flip_bit(scene, path)
     said = len(node.text())
     node.start()

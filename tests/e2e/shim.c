@@ -107,7 +107,7 @@ static ssize_t allowed(int fd, const char *data, size_t count, off_t offset) {
     if (control->write_errno)
         return fail(control->write_errno);
     size_t length = strlen(path);
-    if (control->tear == 1 && length > 4 && !strcmp(path + length - 4, ".log")) {
+    if (control->tear == 1 && length > 4 && !strcmp(path + length - 4, ".wal")) {
         size_t part = torn(path, data, count, offset);
         if (part < count)
             return (ssize_t)part;

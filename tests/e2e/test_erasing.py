@@ -63,7 +63,7 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
             client[People].remove(1)
         places = {(Path(file).parent.name, Path(file).suffix) for file in run(check).split()}
         assert places == {
-            *((node, kind) for node in ("n1", "n2", "n3") for kind in (".log", ".dat")),
+            *((node, kind) for node in ("n1", "n2", "n3") for kind in (".wal", ".dat")),
             ("backups", ".backup"),
         }
 

@@ -64,7 +64,7 @@ def test_flushall_is_undone_after_a_backup_and_two_saves(tmp_path: Path, flags) 
         for _ in range(2):
             client.execute_command("visit", "other")
             client.save()
-        eventually(lambda: not (node.folder / "raft_1_0000000001.log").exists())
+        eventually(lambda: not (node.folder / "raft_1_0000000001.wal").exists())
 
         words = "--before-index", index, "--program", program, "--dir", restored.folder
         status, text = command("restore", node.folder, *words)
@@ -136,7 +136,7 @@ def test_history_that_is_newer_than_a_copied_back_log_is_not_restored(tmp_path: 
         eventually(lambda: [*node.folder.glob("*.dat.history")])
         node.stop()
 
-        for path in *node.folder.glob("*.log"), *node.folder.glob("*.dat"):
+        for path in *node.folder.glob("*.wal"), *node.folder.glob("*.dat"):
             path.unlink()
         shutil.copytree(copy, node.folder, dirs_exist_ok=True)
         eventually(node.start().is_ready)

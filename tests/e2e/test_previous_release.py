@@ -5,6 +5,7 @@
 
 import os
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -90,7 +91,9 @@ def test_nodes_of_both_releases_store_the_same(tmp_path: Path, level: int) -> No
                 for node in made.nodes:
                     swap(node, release)
                     assert node.info()["raft_level"] == str(LEVEL_MIN)
+                    assert not [*node.folder.glob("*.wal")]
             assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
+            eventually(lambda: not [*tmp_path.glob("n?/*.log*")])
             swap(first, CURRENT)
         finally:
             writer.stop()
@@ -108,6 +111,36 @@ def test_nodes_of_both_releases_store_the_same(tmp_path: Path, level: int) -> No
         assert not writer.refusals("journal.note")
     finally:
         made.cleanup()
+
+
+def test_the_last_release_does_not_start_among_files_that_it_cannot_see(
+    nodes: Callable[..., Node],
+) -> None:
+    node, member = nodes("1").start(), nodes("2").start()
+    eventually(lambda: ask(node, "SET", "key", "1") and member.is_ready())
+    node.kill()
+    before = sorted(node.folder.iterdir())
+    python, variables = released(LEVEL_MIN)
+    for flags in (["-i", "1"], ["-i", "1", "-e", member.addr], ["-i", "HOSTNAME"], []):
+        words = [python, "-m", "pyraft_fast", "-a", node.addr, "--dir", node.folder, *flags]
+        ended = subprocess.run(
+            words, env=os.environ | variables, cwd=node.folder, capture_output=True, timeout=60
+        )
+        assert ended.returncode and b"written by a newer version" in ended.stderr
+        assert set(node.folder.iterdir()) <= set(before)
+    node.start()
+    assert eventually(lambda: ask(node, "GET", "key")) == "1"
+
+
+def test_a_node_that_joins_the_last_release_can_go_back_to_it(nodes: Callable[..., Node]) -> None:
+    first, second = nodes("1"), nodes("2")
+    first.python, first.env = released(LEVEL_MIN)
+    first.start()
+    eventually(lambda: ask(first, "SET", "key", "1"))
+    second.start("-e", first.addr)
+    assert eventually(lambda: ask(second, "GET", "key")) == "1"
+    restart(released(LEVEL_MIN), second)
+    assert eventually(lambda: ask(second, "GET", "key")) == "1"
 
 
 def test_an_older_release_holds_up_the_rise_and_does_not_serve_after_it(tmp_path: Path) -> None:

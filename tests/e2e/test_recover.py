@@ -136,7 +136,7 @@ def test_an_old_member_joins_when_it_was_emptied(three: Cluster, tmp_path: Path)
         assert done.returncode == 0, done.stderr
         (backup,) = re.findall(r"The old files are kept in (.+)\.\n", done.stdout)
         assert "Add the nodes' usual flags" in done.stdout
-        assert list(Path(backup).glob(f"raft_{survivor.nid}_*.log"))
+        assert list(Path(backup).glob(f"raft_{survivor.nid}_*.wal"))
         moved.start()
         eventually(lambda: moved.role() == "leader", what=moved.text)
         assert moved.info()["raft_leader_addr"] == moved.addr

@@ -138,7 +138,7 @@ def test_an_earlier_version_runs_what_the_log_means(shop: Shop) -> None:
 def test_replay_reports_files_that_it_cannot_compare(shop: Shop, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     shutil.copytree(shop.folder, copy)
-    (log,) = copy.glob("*.log")
+    (log,) = copy.glob("*.wal")
     data = bytearray(log.read_bytes())
     # As if power had failed during one more write, of which only a later sector reached the disk.
     at = (len(data.rstrip(b"\0")) // SECTOR_BYTES + 2) * SECTOR_BYTES

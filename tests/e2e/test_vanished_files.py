@@ -55,7 +55,7 @@ def test_a_node_replaces_all_its_files_and_keeps_its_lock(node: Node) -> None:
 
 def test_a_log_that_is_removed_just_before_a_stop_is_written_back(node: Node) -> None:
     filled(node)
-    remove(node, "*.log")
+    remove(node, "*.wal")
     assert node.stop() == 0
     node.start()
     eventually(lambda: node.client().get("before"), what=node.text)
@@ -76,7 +76,7 @@ def test_a_node_whose_log_is_truncated_saves_its_data_and_stops(
 ) -> None:
     client = filled(node).client()
     client.set("filler", "x" * 20_000)  # or the next write would restore the first block
-    os.truncate(next(node.folder.glob("*.log")), 0)  # logrotate's copytruncate
+    os.truncate(next(node.folder.glob("*.wal")), 0)  # logrotate's copytruncate
     if is_read:  # as by an archiver that has just started
         client.set("after", 1)  # this leaves a hole in the file
         with pytest.raises(redis.ResponseError, match="corrupt"):
@@ -97,11 +97,11 @@ def test_the_advice_saves_every_write_when_all_logs_are_truncated(
     behind = three.follower()
     eventually(lambda: behind.client().get("before"), what=behind.text)
     others = [node for node in three.running() if node is not behind]
-    os.truncate(next(behind.folder.glob("*.log")), 0)
+    os.truncate(next(behind.folder.glob("*.wal")), 0)
     ends_with(behind, "a snapshot's name ends in its own")
     eventually(lambda: others[0].client().set("after", 1), what=three.tails)
     for node in others:
-        os.truncate(next(node.folder.glob("*.log")), 0)
+        os.truncate(next(node.folder.glob("*.wal")), 0)
     for node in others:
         ends_with(node, "has truncated")
     saved = [path for node in (behind, *others) for path in node.folder.glob("*.dat")]
@@ -119,7 +119,7 @@ def test_the_advice_saves_every_write_when_a_log_is_truncated_and_a_node_is_down
     behind = three.follower()
     eventually(lambda: behind.client().set("before", 1), what=behind.text)
     survivor, down = (node for node in three.running() if node is not behind)
-    os.truncate(next(behind.folder.glob("*.log")), 0)
+    os.truncate(next(behind.folder.glob("*.wal")), 0)
     ends_with(behind, "start those that are down")
     eventually(lambda: survivor.client().set("after", 1), what=three.tails)
     down.kill()
@@ -137,7 +137,7 @@ def test_only_a_deliberate_restore_founds_a_cluster_beside_remains(node: Node) -
     backup = node.folder.with_name("backup")
     tool("backup", filled(node).addr, backup)
     node.stop()
-    remove(node, "*.log")
+    remove(node, "*.wal")
     remove(node, "*.dat")
     for flags in ((), ("-l", str(backup))):  # -l may have been in the command line for years
         ends_with(node.start(*flags), "A new cluster would have none of the data")
@@ -146,6 +146,6 @@ def test_only_a_deliberate_restore_founds_a_cluster_beside_remains(node: Node) -
     eventually(lambda: node.client().get("before"), what=node.text)
     node.client().execute_command("CHECKPOINT")
     node.stop()
-    remove(node, "*.log")
+    remove(node, "*.wal")
     node.start("-l", str(max(node.folder.glob("*.dat"))))
     eventually(lambda: node.client().get("before"), what=node.text)

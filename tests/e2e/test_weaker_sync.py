@@ -17,7 +17,7 @@ def saved(node: Node, folder: Path) -> Path:
     """Copy a node's log and manifest, as its disk holds them if nothing later is ever synced."""
     copy = folder / f"disk of {node.nid}"
     copy.mkdir()
-    for path in (*node.folder.glob("*.manifest"), *node.folder.glob("*.log")):  # in this order
+    for path in (*node.folder.glob("*.manifest"), *node.folder.glob("*.wal")):  # in this order
         shutil.copy(path, copy)
     return copy
 
@@ -25,7 +25,7 @@ def saved(node: Node, folder: Path) -> Path:
 def lose_power(node: Node, disk: Path) -> None:
     if node.process is not None and node.process.poll() is None:
         node.kill()
-    for path in (*node.folder.glob("*.manifest"), *node.folder.glob("*.log")):
+    for path in (*node.folder.glob("*.manifest"), *node.folder.glob("*.wal")):
         path.unlink()
     for path in disk.iterdir():
         shutil.copy(path, node.folder)

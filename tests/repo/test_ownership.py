@@ -55,7 +55,7 @@ ATTRIBUTES = {
     "store.version", "store.level", "store.now_ms", "store.shift_ms", "databases.seed", "left.seed",
     # Settings that are completed before the start
     "settings.cluster_secret", "settings.folder", "settings.leader_tasks", "settings.load",
-    "settings.machines", "settings.services",
+    "settings.machines", "settings.redis_refusal", "settings.services",
     # Counters, caches and the options of native objects
     "changes.evicted", "databases.expired_keys", "message.encoded", "user.plans", "uses.now",
     "receiver.frame_bytes_max", "receiver.is_open",

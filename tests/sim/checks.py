@@ -27,6 +27,7 @@ from pyraft_fast._store.codes import freeze
 from pyraft_fast._store.computed import COMPUTED
 from pyraft_fast._store.watches import EXEC
 from pyraft_fast.errors import InvariantError, StorageError
+from tests.sim.disk import is_of_log
 from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans
 from tests.sim.steps import LOG_KINDS, Steps
@@ -450,10 +451,10 @@ class Checks:
         disk = machine.disk
         if disk.was_short and os.strerror(errno.ENOSPC) in text:
             return
-        faults = [f" {path}: {error}" for path, error in disk.faults if ".log" in path]
+        faults = [f" {path}: {error}" for path, error in disk.faults if is_of_log(path)]
         if machine.is_rotten:
             faults += [
-                f"{path} is damaged at " if ".log" in path else " newest valid snapshot ends at "
+                f"{path} is damaged at " if is_of_log(path) else " newest valid snapshot ends at "
                 for path in disk.rotten
             ]
         # A failure to write a snapshot must not stop a node.

@@ -15,6 +15,7 @@ from random import Random
 from typing import NamedTuple
 
 from pyraft_fast._storage.disk import ENDLESS_BYTES, Stat, write_zeros
+from pyraft_fast._storage.names import SEGMENT_ENDINGS
 from tests.sim.loop import PowerLoss
 
 SECTOR = 512
@@ -481,3 +482,8 @@ def _apply(names: dict[str, File], removed: str, added: str, file: File) -> None
     names.pop(removed, None)
     if added:
         names[added] = file
+
+
+def is_of_log(path: str) -> bool:
+    """Whether a file is a segment, or is to become one, or was one."""
+    return any(ending in path for ending in SEGMENT_ENDINGS)

@@ -344,6 +344,8 @@ class Machine:
         self.is_of_the_past = False  # its files were rolled back to `past`
         self.is_gone = False  # removed for good
         self.is_held = False  # do not restart it for now
+        self.has_lost_list = False  # it was emptied, and started without -e
+        self.expect: int | None = None
         self.overwrites = False  # started with -o, to replace the member with its name
         self.observes = False  # started with --observer: it never votes
         self.was_promoted = False  # an observer that the operator promoted anyway
@@ -426,6 +428,8 @@ class Machine:
             "insecure": True,  # the simulated hosts have neither passwords nor a secret
             **shape.settings(f"{simulation.seed} {self.nid}", self.starts),
         }  # fmt: skip
+        if self.expect:
+            flags["expect"] = self.expect
         if simulation.seed % 8 == 7:  # no page is served, but the members exchange their cards
             flags["http"] = ":8010"
         if "priorities" in shape.features:

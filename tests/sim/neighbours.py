@@ -101,6 +101,7 @@ class Neighbours:
         """Found a second cluster at the address that a member has left, under the same id."""
         self._watch()
         self.stranger = Outsider(self.simulation, left_by, host_ip)
+        self.stranger.expect = 1  # or it would take that member's place
         self.stranger.start()
 
     def end(self) -> None:

@@ -11,6 +11,7 @@ from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.future import Future
+from tests.sim.disk import is_of_log
 from tests.unit.raft.invariants import require
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ class Operator:
         uncommitted. Otherwise its forgotten votes and entries could count, and no node could tell.
         """
         raft, leader = machine.raft, self.simulation.leader()
-        if raft is None or leader is None or not any(".log" in name for name in machine.past):
+        if raft is None or leader is None or not any(map(is_of_log, machine.past)):
             return False
         if raft.log.stable > leader.raft.log.commit:
             return False  # its acknowledgement may be about to reach the leader
@@ -101,15 +102,24 @@ class Operator:
         self.simulation.checks.put_back(incarnation)
         machine.start()
 
-    def empty(self, machine: Machine) -> None:
+    def empty(self, machine: Machine, has_list: bool = True) -> None:
         """Empty a node's folder and restart it."""
         machine.log_event("its folder is emptied")
         self.forgetful = machine
         machine.is_rotten = machine.is_of_the_past = False
         machine.overwrites = True
         machine.disk.wipe()
-        machine.ensemble = self.listing(machine)
+        machine.ensemble = self.listing(machine) if has_list else []
+        machine.has_lost_list = not has_list
         machine.start()
+
+    def give_list(self, machine: Machine) -> None:
+        """Restart a node with `-e`, because no member has reached it."""
+        if machine.is_up and not machine.ensemble:
+            machine.log_event("is told where the cluster is")
+            machine.kill()
+            machine.ensemble = self.listing(machine)
+            machine.start()
 
     def listing(self, machine: Machine) -> list[tuple[str, str]]:
         """The other nodes, as `-e` names them."""
@@ -206,6 +216,8 @@ class Operator:
 
     def has_upgraded(self) -> bool:
         members = self.simulation.members()
+        if any(".log" in path for one in members for path in one.disk.files):
+            return False
         return bool(members) and all(one.host.store.level == LEVEL for one in members)
 
     def is_settled(self) -> bool:

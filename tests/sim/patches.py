@@ -4,6 +4,7 @@ The classes that the checks inspect are subclasses of the product's own. The ope
 patched: each process is given a simulated one (`system`).
 """
 
+import asyncio
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus import disk_space, node
 from pyraft_fast._consensus.log import recovery
+from pyraft_fast._consensus.membership.former_cluster import FormerCluster
 from pyraft_fast._consensus.transport import sender, snapshots
 from pyraft_fast._ipc import pipe
 from pyraft_fast._native import _wire
@@ -70,6 +72,23 @@ def _begin_subscription(connection: Any, words: Any, caught_up: Any) -> None:
     BEGIN_SUBSCRIPTION(connection, words, caught_up)
 
 
+class WatchedFormerCluster(FormerCluster):
+    """Lets an emptied member found a cluster only if it does so in spite of a call.
+
+    Faults may keep all calls away. The second cluster would be expected then, but the checks
+    know only one. So the operator steps in, and `scenarios/test_first_node.py` has that case.
+    """
+
+    async def is_called(self) -> bool:
+        machine, simulation = current().machine, ACTIVE[-1]
+        if await super().is_called():
+            return True
+        if machine.has_lost_list:
+            simulation.world.harness.after(0.0, simulation.operator.give_list, machine)
+            await asyncio.Event().wait()
+        return False
+
+
 def _used_bytes(_: object) -> int:
     machine = current().machine
     return 2 * ACTIVE[-1].shape.memory_bytes if machine is not None and machine.is_full else 1
@@ -81,6 +100,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield subscriptions, "_begin", _begin_subscription
     yield node, "Raft", checks.CheckedRaft
     yield node, "Driver", checks.CheckedDriver
+    yield node, "FormerCluster", WatchedFormerCluster
     yield node, "RaftConfig", _config(shape)
     yield recovery, "Wal", checks.CheckedWal
     yield log_subsystem, "Applier", checks.CheckedApplier

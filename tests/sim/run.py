@@ -18,7 +18,7 @@ from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
-from pyraft_fast._storage import snapshot
+from pyraft_fast._storage import names, snapshot
 from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._store.codes import freeze
 from pyraft_fast._store.rules import COMPUTED_WRITES
@@ -228,6 +228,7 @@ class Simulation:
                 disk=machine.disk,
                 incarnation=incarnations[machine.nid],
                 segment_bytes=self.shape.segment_bytes,
+                ending=names.LOG if is_old else names.WAL,
             )
             if is_old:
                 path = snapshot.snapshot_path(machine.folder, machine.nid, EPOCH_MS // 1000, index)
@@ -276,7 +277,7 @@ class Simulation:
             self._recover()
             if "old level" in shape.features:
                 is_done = world.run(world.now + HEAL_SECONDS, self.operator.has_upgraded)
-                require(is_done, "the level rises once all members are back")
+                require(is_done, "the level rises, and the logs are renamed, once all are back")
             self.neighbours.end()
             self.nemesis.is_careless = False
             if "bad calls" in shape.features:

@@ -37,7 +37,7 @@ def stop_all(scene: QuietCluster, monkeypatch: pytest.MonkeyPatch) -> list[Machi
     return machines
 
 
-@pytest.mark.parametrize("ending", sample(2, [".log", ".dat", ".tmp", ""]))
+@pytest.mark.parametrize("ending", sample(2, [".wal", ".dat", ".tmp", ""]))
 def test_no_write_is_lost_if_all_running_nodes_lose_files_at_once(ending: str) -> None:
     with QuietCluster(3, segment_bytes=8192, log_max=30) as scene:
         write(scene, 50)
@@ -60,7 +60,7 @@ def test_nodes_that_all_lost_their_logs_found_no_cluster(monkeypatch: pytest.Mon
         emptied, *others = stop_all(scene, monkeypatch)
         emptied.disk.wipe()  # it has the smallest id, and would be the founder
         for machine in (emptied, *others):
-            machine.disk.remove(".log")
+            machine.disk.remove(".wal")
             machine.ensemble = scene.simulation.operator.listing(machine)
             machine.start()
         scene.until(lambda: any("A new cluster would have none" in m.fatal for m in others))
@@ -74,7 +74,7 @@ def test_a_stopped_node_that_lost_its_log_gets_the_data_from_the_others() -> Non
         pass_time(scene, 1.5)
         lost = scene.followers()[0]
         lost.kill()
-        lost.disk.remove(".log")
+        lost.disk.remove(".wal")
         lost.ensemble = scene.simulation.operator.listing(lost)
         lost.start()
         scene.until(lambda: lost.raft is not None and scene.simulation.operator.is_settled())
@@ -101,6 +101,6 @@ def test_a_node_without_its_newest_segment_does_not_start(monkeypatch: pytest.Mo
     with QuietCluster(1, segment_bytes=8192, log_max=10_000) as scene:
         write(scene, 30)
         (machine,) = stop_all(scene, monkeypatch)
-        machine.disk.remove(max(name for name in machine.disk.files if name.endswith(".log")))
+        machine.disk.remove(max(name for name in machine.disk.files if name.endswith(".wal")))
         machine.start()
         scene.until(lambda: "log files after" in machine.fatal)

@@ -56,6 +56,10 @@ READS_BY_TYPE: Final = {
 }
 
 
+def segments_in(folder: Path) -> list[Path]:
+    return [*folder.glob("raft_*.wal"), *folder.glob("raft_*.log")]
+
+
 class Writer:
     """Runs one release in a temporary folder, and collects the files to store."""
 
@@ -252,7 +256,7 @@ def three_nodes(writer: Writer) -> None:
     freeze(second)  # a leader that has lost its links would not even log the next writes
 
     def has_logged(key: str) -> bool:
-        return any(key.encode() in log.read_bytes() for log in first.folder.glob("raft_*.log"))
+        return any(key.encode() in log.read_bytes() for log in segments_in(first.folder))
 
     with connected(first) as connection:
         connection.send(*(["SET", f"{UNACKNOWLEDGED}{number}", 1] for number in range(3)))
@@ -308,7 +312,7 @@ def migration(writer: Writer) -> None:
         sizes = set()
 
         def has_grown_twice() -> bool:
-            sizes.add(b"".join(log.read_bytes() for log in node.folder.glob("raft_*.log")))
+            sizes.add(b"".join(log.read_bytes() for log in segments_in(node.folder)))
             return len(sizes) > 2
 
         eventually(has_grown_twice, poll_seconds=0.001)

@@ -3,9 +3,8 @@
 Each flag has a directive. A later line overrides an earlier one, except in `ADDING`, and flags
 override the file. Where the file is silent, Redis' defaults for `port` and `bind` apply.
 
-`read_configuration` gives the values from which the caller builds `Settings`. Three checks need
-those finished settings, so the caller runs them afterwards: `protect_peer_port`, `check_folder` and
-`warn_of_redis_data`.
+`read_configuration` gives the values from which the caller builds `Settings`. Two checks need
+those finished settings, so the caller runs them afterwards: `protect_peer_port` and `check_folder`.
 """
 
 import difflib
@@ -19,7 +18,6 @@ from typing import Any, Final
 
 from pyraft_fast._commands.acl.configured import has_user_lines
 from pyraft_fast._commands.admin import log_level
-from pyraft_fast._commands.admin.redis_files import AOF_FILES, RDB_FILES
 from pyraft_fast._config.address import (
     ANYWHERE,
     OPTIONAL,
@@ -29,6 +27,7 @@ from pyraft_fast._config.address import (
     read_address,
 )
 from pyraft_fast._config.files import redis_only
+from pyraft_fast._config.files.redis_data import REDIS_FILES
 from pyraft_fast._config.settings import SETTINGS, Settings, number, one_of
 from pyraft_fast._config.syntax import Directive, last_dir, read_directives
 from pyraft_fast._config.templates import check_expanded
@@ -63,7 +62,6 @@ PAIRS: Final = (
     {"tls_key_file_pass", "tls_key_pass_file"},
     {"cluster_secret", "cluster_secret_file"},
 )
-REDIS_FILES: Final = AOF_FILES | RDB_FILES  # in the order in which Redis looks for its data
 CHANNELS: Final = ("allchannels", "resetchannels")
 STANDARD_OUTPUT: Final = ("", "stdout", "/dev/stdout", "/dev/stderr")
 TYPO_LIKENESS_MIN: Final = 0.87  # `cluster-secret-fil` is a typo, `cluster-config-file` is not
@@ -404,16 +402,3 @@ def _nids_in(folder: str) -> list[str]:
         return names.nids(os.listdir(folder))
     except OSError:
         return []
-
-
-def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
-    """Warn if a new node starts in a folder from which Redis would have loaded data."""
-    theirs = [
-        os.path.join(settings.folder, found.other(name) or default)
-        for name, default in REDIS_FILES.items()
-    ]
-    if not _nids_in(settings.folder) and (path := next(filter(os.path.exists, theirs), None)):
-        found.warnings.append(
-            f"the node starts empty and does not load {path}; to copy those data, run "
-            f"`pyraft-fast import {path} --to {settings.addr}`"
-        )

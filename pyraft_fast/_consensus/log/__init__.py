@@ -8,9 +8,9 @@ The log is a row of *segments*: files of a fixed length, which read as zeros unt
 Each write appends one *write group*, which holds the *hard state* (term, vote and commit index) and
 any new entries. Here is the folder of node 1, whose newest snapshot ends at entry 900:
 
-    raft_1_0000000801.log   │ head │ state │ state 801-870 │ state 871-950 │ 0 │
-    raft_1_0000000951.log   │ head │ state │ state 951-960 │ state 958-962 │ state │ 0 0 0 0 0 │
-    raft_1_3.log.tmp        │ 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 │
+    raft_1_0000000801.wal   │ head │ state │ state 801-870 │ state 871-950 │ 0 │
+    raft_1_0000000951.wal   │ head │ state │ state 951-960 │ state 958-962 │ state │ 0 0 0 0 0 │
+    raft_1_3.wal.tmp        │ 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 │
 
 - The term and the vote have no file of their own, so one sync covers them and the entries. The last
   state counts. Every segment begins with a copy, so deleting older ones never loses a vote.
@@ -28,5 +28,6 @@ its sake, so it may lag. A restarted node can apply that much of its log without
     writer       which thread writes, and which jobs share a sync
     recovery     a start: fits the log to the newest snapshot, or creates a log
     file_watch   notices files that were removed while the node runs
+    renaming     turns the `*.log` files of release 0.11 into `*.wal`
     rescue       `pyraft-fast recover`, for a cluster that has lost its majority for good
 """

@@ -31,7 +31,7 @@ from pyraft_fast.errors import RaftException, StartError, StorageError
 CHECK_SECONDS: Final = 1.0
 SETTLE_SECONDS: Final = 0.25  # before replacing a file, so that an `rm -r` in progress can finish
 SAVE_SECONDS_MAX: Final = 60  # for the last snapshot of a node whose log is lost
-ADVICE: Final = "Keep cleanup jobs and log rotation out of this folder: its *.log files are data"
+ADVICE: Final = "Keep cleanup jobs and log rotation out of this folder: its files are data"
 
 
 class Findings(NamedTuple):

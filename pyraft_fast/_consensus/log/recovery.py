@@ -17,9 +17,9 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
-from pyraft_fast._storage import names
+from pyraft_fast._storage import barrier, names
 from pyraft_fast._storage import snapshot as snapshots
-from pyraft_fast._storage.disk import Disk, failing, list_folder
+from pyraft_fast._storage.disk import Disk, failing
 from pyraft_fast._storage.history import HistoryFiles, delete_history
 from pyraft_fast._storage.manifest import check_log_end, remains
 from pyraft_fast._storage.names import NodeFile
@@ -71,7 +71,7 @@ def scan_folder(settings: Settings, disk: Disk) -> FolderContents:
     if log is None and snapshot is not None:
         raise StartError(
             f"{settings.folder} holds the snapshot {os.path.basename(snapshot.path)} but no log. "
-            f"Put the raft_*.log files back, start with -l {snapshot.path} to found a new cluster "
+            f"Put the log's files back, start with -l {snapshot.path} to found a new cluster "
             "from the snapshot, or move all snapshots away to join a cluster that has the data"
         )
     return FolderContents(log, snapshot, cluster, damaged)
@@ -91,7 +91,7 @@ def lost_log(settings: Settings, disk: Disk) -> str:
 def refuse_founding(lost: str) -> StartError:
     """The error for a node that has lost its log, and found no cluster to get the data from."""
     return StartError(
-        f"{lost}. A new cluster would have none of the data or passwords. Put the raft_*.log files "
+        f"{lost}. A new cluster would have none of the data or passwords. Put the log's files "
         "back, name a running member with -e, or use `pyraft-fast restore`. To start afresh, empty "
         "the folder"
     )
@@ -111,7 +111,7 @@ def _lineage(backup: SnapshotFile | None) -> tuple[int, ...]:
 
 def is_restored(settings: Settings, disk: Disk) -> bool:
     """Whether the node's backup comes from `restore`, and not from `-l`. Raises StorageError."""
-    return NodeFile.RESTORE.name_for(settings.nid) in list_folder(disk, settings.folder)
+    return bool(barrier.restored_fingerprint(settings.folder, settings.nid, disk))
 
 
 def open_log(
@@ -155,7 +155,7 @@ def open_log(
     # If an older copy of the log was put back, the entries after its end will now be different
     # ones. A restore must not mix them with what the history has under the same indexes.
     delete_history(disk, settings.folder, settings.nid, beyond=wal.last)
-    _forget_backup(settings, disk)
+    _forget_backup(settings, disk, wal.ending)
 
     return RecoveredState(
         wal,
@@ -180,8 +180,12 @@ def _prune(settings: Settings, disk: Disk, history: HistoryFiles | None) -> list
     return []
 
 
-def _forget_backup(settings: Settings, disk: Disk) -> None:
+def _forget_backup(settings: Settings, disk: Disk, ending: str) -> None:
     """Delete the backup, which has been loaded or was superseded by the cluster's data."""
+    if ending == names.WAL:
+        with contextlib.suppress(StorageError):  # `renaming` tries again
+            barrier.put_up(disk, settings.folder, settings.nid)
+            return
     for file in (NodeFile.RESTORE, NodeFile.LOAD):
         with contextlib.suppress(OSError):
             disk.unlink(file.path(settings.folder, settings.nid))
@@ -256,6 +260,7 @@ def found_cluster(
     cluster: int,
     incarnation: int,
     bootstrap: int,
+    ending: str = names.WAL,
 ) -> None:
     """Create the log of a new cluster whose only voter is this node. Raises StorageError.
 
@@ -273,7 +278,7 @@ def found_cluster(
         time_ms = found.snapshot.time_ms
         _adopt_snapshot(settings, system, found.snapshot, membership, index, term)
 
-    wal = _create_log(settings, disk, cluster, incarnation)
+    wal = _create_log(settings, disk, cluster, incarnation, ending)
     hard = HardState(term + 1, settings.nid, index)
     if index:
         wal.reset(index, term, hard)
@@ -306,19 +311,21 @@ def _adopt_snapshot(
     snapshots.write_snapshot(path, own, items, system.disk)
 
 
-def join_cluster(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> None:
+def join_cluster(
+    settings: Settings, disk: Disk, cluster: int, incarnation: int, ending: str
+) -> None:
     """Create the empty log of a node that has joined a cluster. Raises StorageError.
 
     It starts in term 1 rather than 0, to distinguish it from a log whose creation was interrupted.
     """
     _set_aside(settings, disk)
-    wal = _create_log(settings, disk, cluster, incarnation)
+    wal = _create_log(settings, disk, cluster, incarnation, ending)
     wal.append(HardState(1, "", 0), [])
     wal.sync()
     wal.close()
 
 
-def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> Wal:
+def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int, ending: str) -> Wal:
     return Wal.open(
         settings.folder,
         settings.nid,
@@ -326,4 +333,5 @@ def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int) 
         incarnation=incarnation,
         disk=disk,
         segment_bytes=settings.segment_bytes,
+        ending=ending,
     )[0]

@@ -346,6 +346,7 @@ def _write_log(
     """Write the entries after the snapshot and then the new membership, all as committed."""
     identity, found = survivor.identity, survivor.snapshot
     base, base_term = (0, 0) if found is None else (found.meta.index, found.meta.term)
+    old_segments = names.segments(_listed(disk, survivor.folder), identity.nid)
     wal, _ = Wal.open(
         stage,
         identity.nid,
@@ -354,6 +355,7 @@ def _write_log(
         start=survivor.start,
         disk=disk,
         segment_bytes=segment_bytes,
+        ending=names.ending_of(segment.name for segment in old_segments),  # the level stays, too
     )
 
     try:

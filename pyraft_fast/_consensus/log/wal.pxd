@@ -15,6 +15,7 @@ cdef class Wal:
     cdef public list _files
     cdef public long long _start, fd, end
     cdef public str _dead
+    cdef readonly str ending
     cdef str _folder
     cdef object _disk, _lock, _left, _spares
     cdef HardState _state

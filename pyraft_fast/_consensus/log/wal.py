@@ -13,11 +13,11 @@ not interpret entries or snapshots, and the caller decides when to sync. Its rul
   elected when the disk has no space for another segment.
 
 One writer at a time may call `append`, `stage`, `mark_written`, `lost`, `sync`, `seal`, `reset`,
-`begin_segment`, `compact`, `rewrite_missing` and `close`. One background thread, which may be the
-writer, calls `prepare_next`. Any thread may use `read`, `first`, `last`, `delete_old` and
-`wants_upkeep`. A lock guards the table of positions and segments. Readers hold it while they read.
-The writer never holds it during I/O, so readers wait microseconds at most. Adding a position moves
-no other, and needs no lock.
+`begin_segment`, `compact`, `rewrite_missing`, `rename_segments` and `close`. One background thread,
+which may be the writer, calls `prepare_next`. Any thread may use `read`, `first`, `last`,
+`delete_old` and `wants_upkeep`. A lock guards the table of positions and segments. Readers hold it
+while they read. The writer never holds it during I/O, so readers wait microseconds at most. Adding
+a position moves no other, and needs no lock.
 """
 
 import contextlib
@@ -80,7 +80,10 @@ _RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is 
 class Wal:
     """One node's log on disk. Create it with `Wal.open`."""
 
-    def __init__(self, folder: str, identity: LogIdentity, disk: Disk, segment_bytes: int) -> None:
+    def __init__(
+        self, folder: str, identity: LogIdentity, disk: Disk, segment_bytes: int, ending: str
+    ) -> None:
+        self.ending = ending  # of the next segment's name
         self._folder = folder
         self._identity = identity
         self._incarnation = identity.incarnation
@@ -130,19 +133,22 @@ class Wal:
         start: int = 1,
         disk: Disk = OS_DISK,
         segment_bytes: int = SEGMENT_BYTES,
+        ending: str = names.WAL,
     ) -> tuple[Wal, RecoveredLog]:
         """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
 
-        A nonzero `cluster` or `incarnation` must match an existing log. `start` numbers this run,
-        and is raised if an earlier run had a higher number. Everything in `RecoveredLog`, including
-        that number, is durable on return. The caller must check that there is no gap between the
-        newest snapshot and the log. Raises StorageError or DamagedFile.
+        A nonzero `cluster` or `incarnation` must match an existing log, which also keeps its own
+        `ending`. `start` numbers this run, and is raised if an earlier run had a higher number.
+        Everything in `RecoveredLog`, including that number, is durable on return. The caller must
+        check that there is no gap between the newest snapshot and the log.
+
+        Raises StorageError or DamagedFile.
         """
         remove_temporary(disk, folder, nid)
         on_disk = read_log(disk, folder, nid)
         if on_disk is None:
             check(cluster > 0 and incarnation > 0, "a new log has an identity", cluster)
-            wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes)
+            wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes, ending)
             wal._start = start
             try:
                 wal._rotate(1, 0, HardState(0, "", 0), [])
@@ -163,7 +169,8 @@ class Wal:
         if on_disk.end < (synced := synced_offset(folder, newest.head, disk)):
             raise damaged(newest.path, on_disk.end, lost_tail(synced))
 
-        wal = cls(folder, identity, disk, segment_bytes)
+        ending = names.ending_of([segment.path for segment in on_disk.segments])
+        wal = cls(folder, identity, disk, segment_bytes, ending)
         try:
             wal._adopt(on_disk, start)
         except BaseException:
@@ -453,6 +460,29 @@ class Wal:
             paths.append(file.path)
         return paths
 
+    def rename_segments(self) -> None:
+        """Give all segments the ending WAL. Writer thread. After a StorageError, call it again.
+
+        The oldest comes first, so that a release which sees only the others never takes them for a
+        log that ends earlier.
+        """
+        self._check_alive()
+        self._old.delete_all()  # these would enter the history under their old names
+        for number, file in enumerate(self.segments):
+            path = names.as_wal(file.path)
+            if path == file.path:
+                continue
+            try:
+                self._disk.rename(file.path, path)
+            except FileNotFoundError:
+                pass  # `rewrite_missing` will write it under its new name
+            except OSError as error:
+                raise failed("rename", file.path, error) from error
+            with self._lock:
+                self._files[number] = file._replace(path=path)
+            self._sync_folder()
+        self.ending = names.WAL
+
     def bytes_from(self, index: int) -> int:
         """The size of the segments from the one with entry `index` on, or 0 if there are none."""
         with self._lock:
@@ -677,10 +707,10 @@ class Wal:
 
     def _free_path(self, first_index: int, sequence: int) -> str:
         """Choose an unused path. The same first index may have been used before a truncation."""
-        name = names.segment_name(self._identity.nid, first_index)
+        name = names.segment_name(self._identity.nid, first_index, 0, self.ending)
         is_open = any(file.head.first_index == first_index for file in self._files)
         if is_open or name in self._disk.listdir(self._folder):  # an open one may be deleted
-            name = names.segment_name(self._identity.nid, first_index, sequence)
+            name = names.segment_name(self._identity.nid, first_index, sequence, self.ending)
         return names.joined(self._folder, name)
 
     def _drop_oldest(self, count: int, is_history: bool) -> None:

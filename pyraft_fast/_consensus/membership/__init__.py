@@ -17,7 +17,8 @@ Our nodes can all be started with the same list, so they pick it themselves (`jo
 That cluster serves no clients until it has two voters, so no write rests on one disk alone.
 
 Lost files. A node that has lost its files must not return under its old identity (3.8). It may keep
-its id, but it draws a new incarnation, and starts over as a learner (`control`).
+its id, but it draws a new incarnation, and starts over as a learner (`control`). If it has
+no list, it learns of its cluster from the members that call it (`former_cluster`).
 
 Old or copied files. The thesis assumes that these do not occur. Such a node looks intact to itself,
 and could vote twice in a term. So its peers remember its starts and acknowledgements, and refuse it

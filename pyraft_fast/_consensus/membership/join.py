@@ -55,6 +55,9 @@ REDIRECTS_MAX: Final = 5
 WHYS_MAX: Final = 3  # connection errors shown in one log line
 
 
+type FindRefusal = Callable[[], Awaitable[StartError | None]]
+
+
 class Probe(Struct, frozen=True):
     """The arguments of a probe. `loader` is the caller's address, if it has a backup to load.
 
@@ -77,6 +80,8 @@ class ProbeReply(Struct, frozen=True):
     - `names`: the listed host names under which it has found other nodes.
     - `observes`: it will not be a voter.
     - `is_restored`: its backup comes from `restore`, and not from `-l`.
+    - `has_wal`: its log files end in `.wal`, or it is new and knows that ending. A new log gets the
+      ending only if that keeps no node from running release 0.11.
     """
 
     nid: Name
@@ -91,6 +96,7 @@ class ProbeReply(Struct, frozen=True):
     names: Annotated[tuple[str, ...], Meta(max_length=256)] = ()
     observes: bool = False
     is_restored: bool = False
+    has_wal: bool = False
 
     def value(self) -> dict[str, object]:
         """The fields as they are sent."""
@@ -107,12 +113,14 @@ class Join(NamedTuple):
 
     cluster: int
     addresses: tuple[str, ...]
+    has_wal: bool = False
 
 
 class Bootstrap(NamedTuple):
     """Create the cluster, for this many voters."""
 
     voters: int
+    has_wal: bool = False
 
 
 class ProbeDelay(NamedTuple):
@@ -159,7 +167,8 @@ def decide(
     alive = [a for a in settled if not a.removed]
     if alive:
         leaders = [a.leader_addr for a in alive if a.leader_addr]
-        return Join(clusters.pop(), tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)])))
+        addresses = tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)]))
+        return Join(clusters.pop(), addresses, any(a.has_wal for a in alive))
     if settled:
         reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
         return ProbeDelay(reason, True)
@@ -213,7 +222,7 @@ def _may_found(
     founder = min(loading or [me, *others], key=lambda a: a.nid)
     if founder.nid != me.nid:
         return ProbeDelay(f"node {founder.nid} will found the cluster")
-    return Bootstrap(len(mine))
+    return Bootstrap(len(mine), all(a.has_wal for a in (me, *answers.values()) if a))
 
 
 def _backups_of(nodes: Sequence[ProbeReply]) -> dict[str, str]:
@@ -266,11 +275,12 @@ class Joiner:
             "",
             backup,
             observes=settings.observer,
+            has_wal=True,
         )
 
         self._ensemble = settings.others
         self._expect = settings.expect or 0
-        self._overwrite_peer = settings.overwrite_peer
+        self._settings = settings
         self._rng = rng
         self._throttled_log = ThrottledLog(log, WARN_AGAIN_SECONDS)
         self._look_up = look_up
@@ -301,13 +311,14 @@ class Joiner:
             self._ensemble.append(entry)
 
     async def run(
-        self, refusal: StartError | None = None, is_restored: bool = False
+        self, find_refusal: FindRefusal | None = None, is_restored: bool = False
     ) -> Join | Bootstrap:
         """Return Join once a cluster has accepted this node, or Found if it should create one.
 
-        Raises StartError if a cluster refuses it permanently. A node that must not take part in
-        creating a cluster passes `refusal`, which is raised once all listed nodes turn out to be
-        new. It keeps its list to itself, so that they cannot create one either.
+        Raises StartError if a cluster refuses it permanently. Once all listed nodes turn out to be
+        new, `find_refusal` is asked whether this one may take part in creating a cluster, and its
+        error is raised. The node keeps its list to itself until then, so that they cannot create
+        one either.
 
         If the node `is_restored`, a cluster that was founded without it raises StartError too.
         """
@@ -317,10 +328,13 @@ class Joiner:
             groups = sorted(self._groups)
             listing = listing_of(self._me, answers)
             is_counted = bool(self._expect or not groups) and len(listing) >= self._expect
-            if refusal is not None:
-                if is_counted and listing and not any(a and a.cluster for a in answers.values()):
+            if find_refusal is not None:
+                if not (is_counted and listing) or any(a and a.cluster for a in answers.values()):
+                    is_counted = False
+                elif refusal := await find_refusal():
                     raise refusal
-                is_counted = False
+                else:
+                    find_refusal = None
 
             # The others cannot found a cluster until we show them our list.
             delay = self._unlisted_loader(answers) if is_counted and listing else None
@@ -339,7 +353,7 @@ class Joiner:
                 # The silent node may be the founder, and the only one that knows the backup.
                 verdict = ProbeDelay(_why_not_joined(verdict), True)
             if isinstance(verdict, Join):
-                reason = await self._join(verdict)
+                reason = await request_to_join(verdict, self._me, self._settings, self._auth)
                 if not reason:
                     return verdict
                 verdict = ProbeDelay(reason)
@@ -425,24 +439,27 @@ class Joiner:
             self._silent[str(address)] = self._silent[listed] = str(error)
             return None
 
-    async def _join(self, verdict: Join) -> str:
-        """Ask to be added. Returns "" on success, or else the reason for the delay."""
-        args = join_args(verdict.cluster, self._me, self._overwrite_peer)
-        reason = "nobody answered the request to join"
-        for address in verdict.addresses:
-            try:
-                op = "OBSERVE" if self._me.observes else "JOIN"
-                await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._auth)
-                return ""
-            except (Unanswered, Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
-                reason = f"not joined yet: {error}"
-            except RaftException as error:
-                raise StartError(f"the cluster refuses this node: {error}") from error
-        return reason
-
     def _why(self, silent: Sequence[str]) -> str:
         whys = [self._silent[address] for address in silent if address in self._silent]
         return f" ({'; '.join(whys[:WHYS_MAX])})" if whys else ""
+
+
+async def request_to_join(
+    found: Join, me: Identity | ProbeReply, settings: Settings, auth: Authenticator | None
+) -> str:
+    """Ask to be added. Returns "" on success, or the reason for a delay. Raises StartError."""
+    args = join_args(found.cluster, me, settings.overwrite_peer)
+    op = "OBSERVE" if settings.observer else "JOIN"
+    reason = "nobody answered the request to join"
+    for address in found.addresses:
+        try:
+            await ask_leader(address, op, args, JOIN_SECONDS_MAX, auth)
+            return ""
+        except (Unanswered, Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
+            reason = f"not joined yet: {error}"
+        except RaftException as error:
+            raise StartError(f"the cluster refuses this node: {error}") from error
+    return reason
 
 
 def _why_not_joined(found: Join) -> str:

@@ -10,7 +10,7 @@ import random
 from typing import Final
 
 from pyraft_fast._base.serialization import convert
-from pyraft_fast._config.address import Address
+from pyraft_fast._config.address import Address, is_loopback
 from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.dialer import Unreachable, connect, look_up
@@ -25,8 +25,18 @@ from pyraft_fast.errors import ProtocolError
 WELCOME_SECONDS_MAX: Final = 2.0
 BACKOFF_SECONDS_MIN: Final = 0.03
 BACKOFF_SECONDS_MAX: Final = 1.0
+# The longest pause while nothing listens at a member's address. A node that has lost its files
+# listens for these calls (`membership.former_cluster`), so every lone new node waits twice as long.
+REDIAL_SECONDS_MAX: Final = 0.5
+LOOPBACK_REDIAL_SECONDS_MAX: Final = 0.1
 OVERDUE_SECONDS: Final = 0.1  # that a dial may go on after the peer has called us
 SAME_TROUBLE_SECONDS: Final = 30.0  # one log line per link and reason in this time
+
+
+def redial_seconds_max(address: str) -> float:
+    """The longest pause, before jitter, between two attempts to connect to `address`."""
+    is_local = is_loopback(address.rpartition(":")[0].strip("[]"))
+    return LOOPBACK_REDIAL_SECONDS_MAX if is_local else REDIAL_SECONDS_MAX
 
 
 class _Channel(ReplyProtocol):
@@ -134,6 +144,8 @@ class PeerLink:
                 continue
             except (Unreachable, ProtocolError) as error:
                 self._trouble.log(logging.INFO, f"no link to {self.target.nid}: {error}")
+                if isinstance(error.__cause__, OSError):  # no connection, so it has cost little
+                    backoff = min(backoff, redial_seconds_max(address))
 
             self._kick.clear()
             pause = backoff * self._rng.uniform(0.5, 1.5)

@@ -14,6 +14,7 @@ from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.groups.codec import decode
 from pyraft_fast._server.groups.slots import ALL, NONE, Slots
 from pyraft_fast._server.groups.state import KEY, STORE, Claim, State, merged
+from pyraft_fast._storage.names import parse_segment
 from pyraft_fast._storage.snapshot import Item, Meta, read_items, read_meta, write_snapshot
 from pyraft_fast._store.agreement import read_agreement
 from pyraft_fast._store.codes import (
@@ -45,7 +46,7 @@ def refuse_part(path: str, items: Iterable[Item]) -> Iterator[Item]:
 
 def group_logs(folder: str) -> Iterator[Path]:
     """The log files that `--groups` has written for groups other than 0."""
-    return Path(folder).glob("group-*/raft_*.log")
+    return (path for path in Path(folder).glob("group-*/raft_*") if parse_segment(path.name))
 
 
 def refuse_old_groups(folder: str) -> None:

@@ -127,6 +127,9 @@ class ConsensusChild:
     def set_has_waiters(self, has_waiters: bool) -> None:
         self._send(pipe.HasWaiters(has_waiters))
 
+    def rename_log(self) -> None:
+        self._send(pipe.RenameLog())
+
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         self._send(REQUESTS[request.name](request_id, *request.fields))
 

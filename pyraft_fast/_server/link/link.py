@@ -102,6 +102,11 @@ class Link:
         if self.process is not None:
             self.process.clock(follows_wall, advance_ms)
 
+    def rename_log(self) -> None:
+        """Have the log's files renamed, if they still end in `.log`."""
+        if self.process is not None:
+            self.process.rename_log()
+
     def fetch(self, index: int, nid: str) -> None:
         """Fetch a snapshot with entry `index` from `nid`. With this node's id, go on without."""
         if self.process is not None:

@@ -31,6 +31,8 @@ def report(
     _check_writable(Path(settings.folder), logfile)
     if backup:
         check_backup(backup, settings)
+    if settings.redis_refusal and not settings.others:  # with a list, it may find a cluster
+        raise ConfigError(settings.redis_refusal)
 
     # Load the password and the configured users into a throwaway store. `restrict` checks their ACL
     # rules against the built-in commands.

@@ -1,8 +1,8 @@
 """Prepares a node's folder and ports, and warns about likely configuration mistakes.
 
 This runs in the thread that starts the node, so a StartError reaches the caller. The warnings are
-for mistakes that would otherwise show only later: a mistyped id starts an empty node, and a
-loopback address leaves a node that no other host can reach.
+for mistakes that would otherwise show only later, such as a loopback address that leaves a node
+which no other host can reach.
 """
 
 import errno
@@ -24,7 +24,6 @@ from pyraft_fast.errors import StartError, StorageError
 
 CLIENT_BACKLOG: Final = 511
 PEER_BACKLOG: Final = 128
-NIDS_SHOWN: Final = 8
 DRILL_WARNING: Final = (
     "this node has --drill: it stays alone, runs no leader tasks or timers, and hands out no jobs"
 )
@@ -91,7 +90,7 @@ def _limit_warnings(settings: Settings) -> list[str]:
 
 
 def _empty_start_warnings(settings: Settings) -> list[str]:
-    """Warn if a node without a log was probably meant to have data, or to join a cluster."""
+    """Warn if a node without a log was probably meant to join a cluster. Raises StartError."""
     folder, nid = settings.folder, settings.nid
     try:
         files = os.listdir(folder) if os.path.exists(folder) else []
@@ -100,28 +99,14 @@ def _empty_start_warnings(settings: Settings) -> list[str]:
     if names.segments(files, nid):
         return []
 
-    warnings = []
-    if idle := idle_nids(folder, files):  # stopped nodes that have a log here
-        _refuse_swapped(settings, idle)
-        shown = ", ".join(idle[:NIDS_SHOWN])
-        warnings.append(
-            f"node {nid} has no files in {folder} and starts without data; the folder has files of "
-            f"{shown}; to use them, give that id with -i"
-        )
-    # The ids for which a backup was restored here, and which have not started from it yet.
-    restored = {*names.restored_nids(files)} - {*names.nids(files)}
-    if restored and nid not in restored:
-        warnings.append(
-            f"{folder} was restored for node {min(restored)}, so node {nid} starts without that "
-            f"data; unless both share the folder, stop all nodes and restore again with -i {nid}"
-        )
-    if settings.alone_in_list:
-        warnings.append(
-            f"the member list names node {nid} itself and nobody else, so it founds a cluster of "
-            "one; to join another one list a member of it with -e, and give this node an id of its "
-            "own with -i"
-        )
-    return warnings
+    _refuse_swapped(settings, idle_nids(folder, files))
+    if not settings.alone_in_list:
+        return []
+    return [
+        f"the member list names node {nid} itself and nobody else, so it founds a cluster of one; "
+        "to join another one list a member of it with -e, and give this node an id of its own with "
+        "-i"
+    ]
 
 
 def _refuse_swapped(settings: Settings, idle: list[str]) -> None:

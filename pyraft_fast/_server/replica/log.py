@@ -21,6 +21,7 @@ from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.computed import ResultHeader
+from pyraft_fast._store.rules import WAL_FILES
 
 
 class LogOwner(Protocol):
@@ -60,6 +61,7 @@ class LogSubsystem(Subsystem):
         self._settings = context.settings
         self._state = state
         self._checks = checks
+        self._link = context.link
         self._stall = agreement.stall
         self._level = host.store.level
 
@@ -123,6 +125,11 @@ class LogSubsystem(Subsystem):
         before, self._level = self._level, store.level
         if before < LEVEL_MIN <= store.level and (before > 1 or store.data):
             self.saving.cover(store.agreement.index)
+        self._rename_if_due()
+
+    def _rename_if_due(self) -> None:
+        if self._host.store.level >= WAL_FILES:
+            self._link.rename_log()
 
     def clear(self) -> None:
         """Drop all data, because only the log and snapshots define them."""
@@ -140,6 +147,7 @@ class LogSubsystem(Subsystem):
         if self._checks.is_on:
             self.applier.check_with(self._checks.outcomes)
         self.saving.known(ready.snapshot_index)
+        self._rename_if_due()
 
     def members_changed(self, members: Members) -> None:
         self._host.store.channels.set_only_member(len(members.members) == 1)
@@ -148,6 +156,7 @@ class LogSubsystem(Subsystem):
         self._replaced()
         shared_settings.adopt(cast(AdminHost, self._host))  # the settings that the snapshot holds
         self.saving.loaded()
+        self._rename_if_due()
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         if self._state.is_whole():

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from pyraft_fast._config.flags import FlagParser, tool_parser
+from pyraft_fast._storage.names import nids
 from pyraft_fast._tools.console.drill import DrillMember, restored_backup
 from pyraft_fast._tools.console.kept_data import copy_as_single_node, node_to_copy
 from pyraft_fast._tools.console.members import HOST, PORT_MAX, PORT_STEP, DevMember, free_port
@@ -89,7 +90,7 @@ def _backup(args: argparse.Namespace) -> str:
     backup: str = args.backup or (restored_backup(Path(args.dir)) if args.dir else "")
     if backup and args.nodes not in (None, 1):
         raise ConfigError(f"restored data run on one node, as a drill. {AS_CLUSTER}")
-    if args.dir and not backup and any(Path(args.dir).glob("raft_*.log")):
+    if args.dir and not backup and nids([path.name for path in Path(args.dir).glob("raft_*")]):
         sys.stderr.write(
             f"warning: dev keeps its nodes in {Path(args.dir, 'n1')} and so on, and does not use "
             f"the node's files in {args.dir} itself. To run on their data, use `pyraft-fast "

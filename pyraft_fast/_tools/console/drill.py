@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._storage.barrier import restored_fingerprint
+from pyraft_fast._storage.names import NodeFile, restored_nids
 from pyraft_fast._tools.console.members import DevMember
 from pyraft_fast._tools.data import restore
 
@@ -19,9 +20,9 @@ NID: Final = "1"
 
 def restored_backup(folder: Path) -> str:
     """The backup that `restore` has left in a folder for a node's first start, or ""."""
-    for mark in sorted(folder.glob(f"raft_*.{NodeFile.RESTORE.value}")):
-        if (backup := mark.with_suffix(f".{NodeFile.LOAD.value}")).exists():
-            return str(backup)
+    for nid in sorted(restored_nids([path.name for path in folder.glob("raft_*")])):
+        if restored_fingerprint(str(folder), nid):
+            return NodeFile.LOAD.path(str(folder), nid)
     return ""
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._storage.lock import is_in_use
+from pyraft_fast._storage.names import parse_segment
 from pyraft_fast.errors import StartError
 
 
@@ -18,7 +19,8 @@ def node_to_copy(folder: Path, node_count: int) -> rescue.Survivor | None:
 
     Raises RaftException if so few nodes can use neither the files nor a copy.
     """
-    kept = {log.parent.name[1:]: str(log.parent) for log in folder.glob("n[1-9]/raft_*.log")}
+    logs = (path for path in folder.glob("n[1-9]/raft_*") if parse_segment(path.name))
+    kept = {log.parent.name[1:]: str(log.parent) for log in logs}
     if 2 * node_count > len(kept):
         return None
     if any(is_in_use(path, nid) for nid, path in kept.items()):

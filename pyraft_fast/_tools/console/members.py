@@ -86,6 +86,8 @@ class DevMember:
         flags += ["--dir", self.folder]
         if others := [f"{n}/{HOST}:{at}" for n, at in enumerate(ports, 1) if n != number]:
             flags += ["-e", ",".join(others)]
+        else:
+            flags += ["--expect", "1"]
         self._words = words
         self._flags = flags
         self._environment = {**os.environ, "PYTHONUNBUFFERED": "1"}

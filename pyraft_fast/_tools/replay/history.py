@@ -56,7 +56,7 @@ class _PinningDisk(OsDisk):
         self._held: dict[str, int] = {}
         try:
             for name in file_names:
-                if name.endswith((names.LOG, names.SNAPSHOT)) or name in retired:
+                if name.endswith((*names.SEGMENT_ENDINGS, names.SNAPSHOT)) or name in retired:
                     path = names.joined(folder, name)
                     with failing("read", path):
                         self._held[path] = super().open(path)
@@ -146,6 +146,7 @@ class NodeHistory(History):
         super().__init__()
         for listings_left in reversed(range(LISTINGS_MAX)):
             folder, file_names = _listed(files)
+            file_names = _without_former_names(file_names)
             self.nid = _chosen_node(files, file_names, nid)
             retired = retired_files(file_names, self.nid) if has_history else []
             pinned = {file.name for file in retired if file.contents.kind in (SEGMENT, SNAPSHOT)}
@@ -200,7 +201,8 @@ class NodeHistory(History):
             except DamagedFile:
                 self.warnings.append(f"{names.joined(folder, file.name)} has no intact header")
                 continue
-            if segment.head.identity == oldest.identity:
+            is_new = segment.head.sequence not in self._retired_ends
+            if is_new and segment.head.identity == oldest.identity:
                 self._segments.append(segment)
                 self._retired_ends[segment.head.sequence] = file.contents.last
         self._segments.sort(key=lambda segment: segment.head.sequence)
@@ -215,7 +217,7 @@ class NodeHistory(History):
         if not has_lost_end(folder, last.head):
             return False
         # A running node may have begun a new file since the folder was listed.
-        return names.segments(os.listdir(folder), self.nid) == listed
+        return names.segments(_without_former_names(os.listdir(folder)), self.nid) == listed
 
     def _add_snapshot(self, path: str) -> None:
         """Verify a snapshot, and add it unless it belongs to another cluster than the log."""
@@ -343,6 +345,12 @@ def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
     if len(folders) > 1:
         raise ConfigError(f"the files of a node must be in one folder, not in {', '.join(folders)}")
     return folders.pop(), [os.path.basename(path) for path in files]
+
+
+def _without_former_names(file_names: list[str]) -> list[str]:
+    """A copy that was made while the node renamed its segments may have one under both names."""
+    listed = set(file_names)
+    return [name for name in file_names if (new := names.as_wal(name)) == name or new not in listed]
 
 
 def _chosen_node(files: Sequence[str], file_names: list[str], nid: str | None) -> str:

@@ -281,7 +281,7 @@ def test_two_machines_that_each_have_another_group_damaged_rejoin(tmp_path):
         second.stop()
         for file in first.folder.glob("raft_*"):
             file.unlink()
-        for file in (second.folder / "group-1").glob("*.log"):
+        for file in (second.folder / "group-1").glob("*.wal"):
             file.write_bytes(b"x" * 5000)
         second.start()
         eventually(lambda: "the other groups go on" in second.text(), 60, second.text)

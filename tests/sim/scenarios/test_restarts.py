@@ -58,7 +58,7 @@ def test_a_node_whose_log_ends_in_zeros_makes_no_majority_with_a_laggard(cluster
         client.call("incr", "n")
     cluster.run(2 * CHECK_SECONDS)
     cluster.kill(leader, harmed)
-    harmed.disk.zero_end(max(path for path in harmed.disk.files if path.endswith(".log")), 1024)
+    harmed.disk.zero_end(max(path for path in harmed.disk.files if path.endswith(".wal")), 1024)
     harmed.may_fail = True
     cluster.start(harmed)
     cluster.start(laggard)

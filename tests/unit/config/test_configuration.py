@@ -231,13 +231,11 @@ def test_a_password_also_closes_the_port_for_nodes(load: Load) -> None:
 
 
 def test_ignored_directives_are_named_once(load: Load, caplog: pytest.LogCaptureFixture) -> None:
-    Path("dump.rdb").touch()
     text = "bind 127.0.0.1\nsave 1 1\nsave 2 2\ndaemonize yes\nappendonly no\nappendfsync everysec"
     assert load(text).fsync == "always"
-    foreground, ignored, data = caplog.messages
+    foreground, ignored = caplog.messages
     assert "daemonize is ignored: a node stays in the foreground" in foreground
     assert ignored.endswith("do not apply to a node: appendfsync, appendonly, save")
-    assert "pyraft-fast import" in data
     assert load(text + "\nappendonly yes").fsync == "everysec"
 
 

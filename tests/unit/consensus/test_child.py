@@ -196,7 +196,7 @@ def test_a_damaged_log_is_fatal_and_named(one: FakeServing) -> None:
     for number in range(50):
         put(one, "x" * 2000 + str(number), [one])
     one.kill()
-    log = next(one.folder.glob("*.log"))
+    log = next(one.folder.glob("*.wal"))
     raw = bytearray(log.read_bytes())
     at = raw.find(b"x" * 2000 + b"7")
     raw[at] ^= 1
@@ -222,7 +222,7 @@ def test_a_snapshot_without_its_log_is_refused(one: FakeServing) -> None:
     put(one, "x", [one])
     one.snapshot()
     one.kill()
-    for log in one.folder.glob("*.log"):
+    for log in one.folder.glob("*.wal"):
         log.unlink()
     one.reset()
     one.start()
@@ -236,7 +236,7 @@ def test_a_snapshot_to_load_founds_a_new_cluster(one: FakeServing) -> None:
     old = one.ready
     backup = Path(one.snapshot())
     one.kill()
-    for log in one.folder.glob("*.log"):
+    for log in one.folder.glob("*.wal"):
         log.unlink()
     shutil.copy(backup, one.folder / NodeFile.LOAD.name_for("n1"))
     forget_log(str(one.folder), "n1")

@@ -108,7 +108,7 @@ def test_every_entry_stays_and_the_node_is_alone(tmp_path: Path) -> None:
     kept = content(Path(backup))
     assert kept == {name: data for name, data in before.items() if not name.endswith(".lock")}
     assert sorted(os.listdir(tmp_path)) == sorted(
-        [os.path.basename(backup), "raft_1_0000000001.log"]
+        [os.path.basename(backup), "raft_1_0000000001.wal"]
     )
     check_new(str(tmp_path))
 
@@ -298,7 +298,7 @@ def test_an_interrupted_recovery_is_finished_without_a_node_id(tmp_path: Path) -
     survivor = rescue.examine(str(tmp_path), NID)
     with pytest.raises(StorageError, match="stuck"):
         rescue.rescue(survivor, NEW, ME.addr, Stuck(), segment_bytes=SEGMENT)
-    assert not list(tmp_path.glob("*.log"))
+    assert not list(tmp_path.glob("*.wal"))
     status, _ = call(tmp_path, "--yes")
     assert status == 0
     check_new(str(tmp_path))
@@ -377,11 +377,11 @@ def test_a_running_node_is_left_alone(
 
 def test_a_damaged_log_is_refused_and_named(tmp_path: Path) -> None:
     write_log(str(tmp_path))
-    path = tmp_path / "raft_1_0000000001.log"
+    path = tmp_path / "raft_1_0000000001.wal"
     data = bytearray(path.read_bytes())
     data[data.index(b"key7")] ^= 1
     path.write_bytes(data)
-    with pytest.raises(DamagedFile, match=r"raft_1_0000000001.log is damaged at offset"):
+    with pytest.raises(DamagedFile, match=r"raft_1_0000000001.wal is damaged at offset"):
         call(tmp_path, "--yes")
     assert path.read_bytes() == data
 

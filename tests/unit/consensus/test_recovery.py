@@ -70,7 +70,7 @@ def test_a_torn_end_is_reported_by_a_node_without_a_snapshot_too(settings: Setti
     wal, _ = Wal.open(settings.folder, "1", segment_bytes=settings.segment_bytes)
     records = [Entry.make(NOOP, n, 3, n * 1000, b"").record for n in range(4, 24)]
     wal.append(HardState(3, "2", 2), records)  # the machine then stops before the sync
-    path = max(Path(settings.folder).glob("*.log"))
+    path = max(Path(settings.folder).glob("*.wal"))
     data = path.read_bytes()
     kept = len(data.rstrip(b"\0")) // SECTOR_BYTES * SECTOR_BYTES
     path.write_bytes(data[:kept].ljust(len(data), b"\0"))

@@ -8,6 +8,7 @@ from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import header
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.disk import OS_DISK
+from pyraft_fast._storage.history import HistoryFiles, rename_retired_segments
 from pyraft_fast._storage.manifest import record_synced, write_manifest
 from pyraft_fast._storage.segments import find_segments
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
@@ -17,9 +18,14 @@ from pyraft_fast.errors import ConfigError, StorageError
 from tests.unit.storage.model import CLUSTER, INCARNATION, NID, SEGMENT_BYTES, record
 
 
-def log_in(folder: Path) -> Wal:
+def log_in(folder: Path, ending: str = ".wal") -> Wal:
     wal, _ = Wal.open(
-        str(folder), NID, cluster=CLUSTER, incarnation=INCARNATION, segment_bytes=SEGMENT_BYTES
+        str(folder),
+        NID,
+        cluster=CLUSTER,
+        incarnation=INCARNATION,
+        segment_bytes=SEGMENT_BYTES,
+        ending=ending,
     )
     return wal
 
@@ -67,10 +73,41 @@ def test_the_log_goes_on_from_those_snapshots_that_it_reaches(tmp_path: Path) ->
     assert [index for index, _ in entries(past, 250)] == list(range(251, 301))
 
 
+def test_segments_of_both_endings_are_one_history(tmp_path: Path) -> None:
+    wal = log_in(tmp_path, ".log")
+    wal.retire_into(HistoryFiles(OS_DISK, str(tmp_path), NID, lambda: 5000))
+    append(wal, 1, 300, commit=0)
+    wal.compact(100)
+    wal.delete_old()
+    before = {path: path.read_bytes() for path in tmp_path.iterdir()}
+    wal.compact(150)  # these files are still on their way into the history
+    wal.rename_segments()
+    append(wal, 301, 400, commit=300)
+    wal.compact(250)
+    wal.close()
+    wal.delete_old()
+
+    def check() -> None:
+        past = NodeHistory([str(tmp_path)], has_history=True)
+        assert entries(past) == [(index, 1) for index in range(1, 401)]
+        assert past.warnings == []
+
+    assert [*tmp_path.glob("*.log.history")] and [*tmp_path.glob("*.wal.history")]
+    check()
+    rename_retired_segments(OS_DISK, str(tmp_path), NID)
+    assert not [*tmp_path.glob("*.log*")]
+    check()
+    for path, data in before.items():  # as in a copy that was made meanwhile
+        if path.with_suffix(".wal").exists() or path.suffix == ".history":
+            path.write_bytes(data)
+    assert [*tmp_path.glob("*.log")]
+    check()
+
+
 def test_entries_from_before_a_reset_of_the_log_are_ignored(tmp_path: Path) -> None:
     wal = log_in(tmp_path)
     append(wal, 1, 30, commit=10)
-    kept = {path: path.read_bytes() for path in tmp_path.glob("*.log")}
+    kept = {path: path.read_bytes() for path in tmp_path.glob("*.wal")}
     wal.reset(500, 2, HardState(2, "", 500))
     append(wal, 501, 510, term=2, commit=505)
     wal.close()
@@ -85,7 +122,7 @@ def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> No
     wal = log_in(tmp_path)
     append(wal, 1, 10)
     wal.close()
-    (path,) = tmp_path.glob("*.log")
+    (path,) = tmp_path.glob("*.wal")
     data = bytearray(path.read_bytes())
     at = data.rindex(b"x" * 100)
     data[at:] = bytes(len(data) - at)
@@ -123,7 +160,7 @@ def test_damage_before_a_snapshot_costs_no_later_entry(tmp_path: Path, harm: str
     past = harmed(tmp_path, harm, 1)
     assert find_moment(past, NEVER, NEVER).last == 300
     assert len(past.warnings) == 1
-    with pytest.raises(StorageError, match=r"\.log .*nearest .* and --before-index 151"):
+    with pytest.raises(StorageError, match=r"\.wal .*nearest .* and --before-index 151"):
         find_moment(past, 150, NEVER)
 
 
@@ -131,7 +168,7 @@ def test_damage_before_a_snapshot_costs_no_later_entry(tmp_path: Path, harm: str
 @pytest.mark.parametrize("harm", HARMS)
 def test_damage_after_a_snapshot_is_told_with_a_way_out(tmp_path: Path, harm, place) -> None:
     past = harmed(tmp_path, harm, place)
-    with pytest.raises(StorageError, match=r"\.log .*nearest") as caught:
+    with pytest.raises(StorageError, match=r"\.wal .*nearest") as caught:
         find_moment(past, NEVER, NEVER)
     advised = int(str(caught.value).rpartition(" ")[2])
     assert 200 < find_moment(past, advised, NEVER).last == advised - 1
@@ -145,7 +182,7 @@ def test_the_way_out_of_a_damaged_log_ends_at_its_last_known_commit(tmp_path: Pa
     wal.append(HardState(2, "", 9), [record(9, 2, b"of a new leader")])
     wal.sync()
     wal.close()
-    (path,) = tmp_path.glob("*.log")
+    (path,) = tmp_path.glob("*.wal")
     path.write_bytes(path.read_bytes().partition(b"of a new leader")[0])
 
     past = NodeHistory([str(tmp_path)])

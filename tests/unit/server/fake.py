@@ -251,6 +251,9 @@ class FakeConsensus:
     def fetch(self, index: int, nid: str) -> None:
         """No snapshot comes, unless the test calls `name`."""
 
+    def rename_log(self) -> None:
+        """Ignored, since this fake has no files."""
+
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 

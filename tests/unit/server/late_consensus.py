@@ -122,6 +122,9 @@ class LateLog(FakeLog):
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
+    def rename_log(self) -> None:
+        """Ignored, since this fake has no files."""
+
     def set_has_waiters(self, has_waiters: bool) -> None:
         """Ignored, since this fake never holds back notifications."""
 
@@ -198,6 +201,9 @@ class LateConsensus(FakeConsensus):
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
+
+    def rename_log(self) -> None:
+        """Ignored, since this fake has no files."""
 
     def set_has_waiters(self, has_waiters: bool) -> None:
         """Ignored, since this fake never holds back notifications."""

@@ -13,13 +13,16 @@ import pytest
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._consensus.log import rescue
+from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
-from pyraft_fast._storage import snapshot
+from pyraft_fast._storage import barrier, names, snapshot
 from pyraft_fast._storage.disk import move_files, replace_file
 from pyraft_fast._storage.leftovers import delete_leftovers
 from pyraft_fast._storage.manifest import record_synced, synced_offset, write_manifest
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.outcomes import OutcomeFiles
+from pyraft_fast._storage.segments import find_segments
 from pyraft_fast._storage.spares import Spares
 from pyraft_fast.future import Future
 from tests.sim.disk import AFTER, FakeDisk, File, Trap
@@ -27,7 +30,7 @@ from tests.sim.loop import PowerLoss
 from tests.support.sources import PYTHON
 from tests.unit.consensus.survivor import ME, NEW, NID, OLD, SEGMENT, write_log
 from tests.unit.storage import syncs
-from tests.unit.storage.model import meta, opened
+from tests.unit.storage.model import meta, opened, record
 
 FOLDER = "/f"
 PATH = snapshot.snapshot_path(FOLDER, NID, 100, 40)
@@ -242,6 +245,40 @@ def test_purged_copies_stay_deleted_and_those_of_other_nodes_stay() -> None:
     files = {f"{FOLDER}/{name}": b"x" for name in own + others}
     for disk, is_done in power_cuts(lambda disk: delete_leftovers(disk, FOLDER, NID), files):
         assert not is_done or {*disk.files} == {f"{FOLDER}/{name}" for name in others}
+
+
+def test_a_log_is_whole_at_each_step_of_its_renaming() -> None:
+    old, last = FakeDisk(), 16
+    entries = [record(index, 1, b"x" * 1000) for index in range(1, last + 1)]
+    new = {"cluster": OLD, "incarnation": 1, "segment_bytes": 8192, "ending": names.LOG}
+    wal, _ = Wal.open(FOLDER, NID, disk=old, **new)
+    for entry in entries:
+        wal.append(HardState(1, "", 0), [entry])
+    wal.close()
+    files = old.copy()
+    assert len(files) >= 3 and all(path.endswith(".log") for path in files)
+
+    def rename(disk: StrictDisk) -> None:
+        wal, _ = Wal.open(FOLDER, NID, disk=disk, segment_bytes=8192)
+        barrier.put_up(disk, FOLDER, NID)
+        wal.rename_segments()
+
+    counts = set()
+    for disk, is_done in power_cuts(rename, files):
+        endings = [one.path[-4:] for one in find_segments(disk, FOLDER, NID)]
+        counts.add(renamed := endings.count(".wal"))
+        assert endings == [".wal"] * renamed + [".log"] * (len(files) - renamed), "oldest first"
+        assert renamed == len(files) or not is_done
+        assert not barrier.restored_fingerprint(FOLDER, NID, disk)
+        assert not renamed or names.restored_nids(disk.listdir(FOLDER)) == [NID]
+
+        wal, _ = Wal.open(FOLDER, NID, disk=disk, segment_bytes=8192)
+        assert wal.ending == (names.WAL if renamed else names.LOG)
+        assert [entry.record for entry in wal.read(1, last + 1, MIB)] == entries
+        wal.rename_segments()
+        wal.begin_segment()
+        assert not [path for path in disk.files if ".log" in path]
+    assert counts == {*range(len(files) + 1)}
 
 
 def test_a_reserved_segment_is_synced() -> None:

@@ -246,7 +246,7 @@ def test_a_log_of_a_newer_program_is_no_damage(monkeypatch):
         newer.setattr(groups_module, "VERSION", groups_module.VERSION + 1)
         wal, _ = Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
         wal.close()
-    with pytest.raises(NewerFile, match=r"\.log was written by a newer .* format 2 .* leave its"):
+    with pytest.raises(NewerFile, match=r"\.wal was written by a newer .* format 2 .* leave its"):
         find_segments(disk, FOLDER, NID)
 
 

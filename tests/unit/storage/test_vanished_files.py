@@ -44,7 +44,7 @@ def test_a_log_that_was_written_back_survives_a_power_loss() -> None:
         disk = FakeDisk(seed)
         driver = opened(disk)
         fill(driver, 60)
-        disk.remove(".log")
+        disk.remove(".wal")
         disk.fsync_dir(FOLDER)
         assert driver.wal.rewrite_missing()
         disk.lose_power()
