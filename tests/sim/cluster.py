@@ -68,7 +68,8 @@ class Node(Machine):
         return f"<node {self.nid} at {self.addr}>"
 
     def make_host(self) -> tuple[Any, Settings]:
-        host = Program(self, **self.flags)
+        # The simulated hosts have neither passwords nor a secret, unless a test gives them.
+        host = Program(self, **{"insecure": True, **self.flags})
         host.settings.segment_bytes = SEGMENT_BYTES
         self.ring_bytes = host.settings.ring_bytes
         self.cluster.prepare(host)
