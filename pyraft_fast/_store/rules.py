@@ -181,3 +181,4 @@ SCOPED_KEYS: Final = 12
 BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
 WAL_FILES: Final = 12  # a node renames its `*.log` files to `*.wal`
+QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not told its error

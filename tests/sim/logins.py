@@ -2,6 +2,7 @@
 
 import asyncio
 
+from pyraft_fast._store.rules import SCOPED_KEYS
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_refused
 from tests.sim.machine import Machine
@@ -25,7 +26,7 @@ class Logins(Kind):
         while await self.think(0.1):
             password = self.next_name().replace(" ", "-")
             self.passwords.append(password)
-            rules = "reset", "on", f">{password}", "~clerk:*", "+incr", "+eval"
+            rules = "reset", "on", f">{password}", "~clerk:*", "+incr", "+eval", "+rank", "+keys"
             answer = await client.ask("acl", "setuser", self.user, *rules)
             if is_refused(answer):
                 self.refused.append(password)
@@ -42,6 +43,11 @@ class Logins(Kind):
                 script = "return redis.call('incr', 'forbidden')"
                 for words in (["incr", "clerk:count"], ["incr", "forbidden"], ["eval", script, 0]):
                     await line.send(*words)
+                if line.machine.host is not None and line.machine.host.store.level >= SCOPED_KEYS:
+                    await line.send("rank", "clerk:ranks", 1)  # it begins with another key
+                if isinstance(keys := await line.send("keys", "*"), list):
+                    is_own = all(key.startswith("clerk:") for key in keys)
+                    self.require(is_own, "a user sees only its own keys", keys)
             client.leave()
 
     async def settle(self) -> None:
@@ -67,3 +73,4 @@ class Logins(Kind):
 
     def judge(self) -> None:
         self.require("forbidden" not in self.data(), "a user's rules hold, also in scripts")
+        self.require("clerk:ranks" not in self.data(), "a user's rules hold in handlers")

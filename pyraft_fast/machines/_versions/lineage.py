@@ -13,8 +13,10 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, Protocol
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.rules import QUIET_MIGRATIONS
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._classes.machine import Machine
@@ -26,6 +28,7 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.compatibility import field_losses
+from pyraft_fast.machines._versions.problems import Problem
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Schema
 from pyraft_fast.machines._versions.view_setup import block_retyped_fields, set_up_views
@@ -229,6 +232,9 @@ class Lineage:
         if wanted < active and not (newest and newest.serves(wanted)):
             return CommandError(f"{text}; upgrade the caller")
         reason = self.entry.problem or "it is migrated once all nodes have the new version"
+        # The error of a converter may quote any item, also one that this caller must not see.
+        if self.entry.has(Problem.FAILED) and entry_allows(QUIET_MIGRATIONS):
+            reason = "its migration failed, and `pyraft-fast status` says why"
         return TryAgain(f"{text}; {reason}")
 
     def stamp(self, release: Release) -> bool:

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import Machine, RaftNode, raft, read, write
+from pyraft_fast import Machine, RaftNode, converts, raft, read, write
+from pyraft_fast.errors import ReplyError
 from pyraft_fast.worker.idle import idle
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Client, Cluster
@@ -274,3 +275,35 @@ def test_other_users_channels_are_not_listed(cluster: Cluster) -> None:
 def test_the_details_of_info_need_all_data(cluster: Cluster, rules: str, is_shown: bool) -> None:
     cluster.client().call("acl", "setuser", "shop", "reset", "on", ">word", "+info", *rules.split())
     assert ("raft_last_repair" in log_in(cluster).info("details")) == is_shown
+
+
+class Phones(Machine):
+    numbers: dict[str, str]
+
+    @write
+    def add(self, name: str, number: str) -> None:
+        self.numbers[name] = number
+
+
+class NumericPhones(Machine, name="phones", version=2, earlier=[Phones]):
+    numbers: dict[str, int]
+
+    @converts("numbers")
+    @staticmethod
+    def as_number(old: str) -> int:
+        return int(old)
+
+    @write
+    def add(self, name: str, number: int) -> None:
+        self.numbers[name] = number
+
+
+def test_a_caller_is_not_told_the_item_on_which_a_migration_has_failed() -> None:
+    with Cluster(machines=[Phones]) as cluster:
+        cluster.client().call("phones.add", "ann", "555-0142")
+        for node in cluster.nodes:
+            cluster.restart(node, machines=[NumericPhones])
+            cluster.run(2)
+        cluster.run_until(lambda: "555-0142" in str(cluster.leader().info["migrations_failed"]))
+        with pytest.raises(ReplyError, match=r"version 1; its migration failed, and .* says why$"):
+            cluster.client().call("phones.add@2", "bob", 7)
