@@ -16,6 +16,7 @@ cdef struct Thresholds:
     Py_ssize_t record_length_max
     Py_ssize_t record_values_max
     Py_ssize_t saved_entries_max
+    Py_ssize_t shallow_copy_entries_max
     Py_ssize_t view_elements_max
     Py_ssize_t visited_entries_max
     Py_ssize_t walked_keys_max

@@ -18,7 +18,7 @@ The files
 ---------
 They are all included here, and share one namespace. Start with `_keyspace_tracker.pxi`.
 
-    who may change what      tracker, reading, slots, deadlines
+    who may change what      tracker, reading, copies, slots, deadlines
     checking write handlers  handler, notes, writing, storable, sharing, enums, answers
     comparing nodes          digest, changes, outcome, full_check, depth
     the time of a command    moments
@@ -143,6 +143,7 @@ include "_keyspace_notes.pxi"
 include "_keyspace_tracker.pxi"
 include "_keyspace_reading.pxi"
 include "_keyspace_storable.pxi"
+include "_keyspace_copies.pxi"
 include "_keyspace_deadlines.pxi"
 include "_keyspace_packed.pxi"
 include "_keyspace_growth.pxi"
@@ -416,10 +417,42 @@ cdef class Keyspace(GrowingDict):
     def __contains__(self, key, /):
         self.tracker.guard.probe(key)
         self.tracker.expire(key)
-        # A read handler no longer sees a key that its `node.check_ttl` has found expired.
-        return PyDict_Contains(self, key) and not self.tracker.hides(key)
+        return PyDict_Contains(self, key) and not self.hides(key)
+
+    @cython.final
+    cdef inline bint hides(self, object key) except -1:
+        """Whether this key has expired, and the caller is outside a write."""
+        return self.tracker.may_be_outside() and self.is_expired_outside(key)
+
+    @cython.final
+    cdef inline PyObject* find_visible(self, object key) except? NULL:
+        # `hides` comes first, since it may let another thread run.
+        return NULL if self.hides(key) else PyDict_GetItemWithError(self, key)
+
+    cdef bint is_expired_outside(self, object key) except -1:
+        store = self.tracker.store
+        if store is None:
+            return False
+        deadline = self.deadlines.lookup(<PyObject*> key) if self.deadlines.arrays.count else None
+        if deadline is None or not store.is_due(deadline):
+            if not (store.has_expiring_fields and store.fields.are_all_due_at(key)):
+                return False
+        return self.tracker.is_outside()
+
+    cdef bint needs_views(self) except -1:
+        """Whether the views and iterators of a plain dict would show the caller too much."""
+        if self.tracker.runner_here() == READ_HANDLER:
+            self.tracker.read_copies.has_lazy = True  # a view in its answer must not outlive it
+        return self.tracker.is_other_thread() or self.tracker.is_outside()
 
     def __len__(self):
+        self.tracker.use_all_keys()
+        if self.tracker.may_be_outside() and self.tracker.is_outside():
+            return self.tracker.store.live_count()
+        return PyDict_Size(self)
+
+    def stored_count(self, /):
+        """The number of keys, including expired ones that await their removal."""
         self.tracker.use_all_keys()
         return PyDict_Size(self)
 
@@ -428,29 +461,37 @@ cdef class Keyspace(GrowingDict):
         self.tracker.use_all_keys()
         if self.tracker.is_other_thread():
             return remaining_keys(self, list(dict.keys(self)))
-        return dict.__iter__(self)
+        return remaining_keys(self, dict.__iter__(self)) if self.may_hide() else dict.__iter__(self)
 
     def __reversed__(self):
         self.tracker.use_all_keys()
         if self.tracker.is_other_thread():
             return remaining_keys(self, list(_dict_reversed(self)))
-        return _dict_reversed(self)
+        keys = _dict_reversed(self)
+        return remaining_keys(self, keys) if self.may_hide() else keys
+
+    cdef bint may_hide(self) except -1:
+        return self.tracker.is_outside() and self.tracker.store.may_expire
 
     def keys(self, /):
         """As `dict.keys`."""
         self.tracker.use_all_keys()
-        return LiveKeys(self) if self.tracker.is_other_thread() else dict.keys(self)
+        return LiveKeys(self) if self.needs_views() else dict.keys(self)
 
     def __eq__(self, other, /):
         if isinstance(other, Keyspace):
-            other = dict((<Keyspace> other).pairs())
-        return dict(self.pairs()) == other
+            other = (<Keyspace> other).visible()
+        return self.visible() == other
+
+    cdef dict visible(self):
+        """The keys and values that the caller may see, for reading only."""
+        return dict(self.items() if self.tracker.is_outside() else self.pairs())
 
     def __ne__(self, other, /):
         return not self == other
 
     def __repr__(self):
-        return repr(dict(self.pairs()))
+        return repr(self.visible())
 
     def keep(self, key, value, /):
         """Set a key without checking the value, and keep its deadline."""
@@ -464,8 +505,8 @@ cdef class Keyspace(GrowingDict):
     cdef object for_program(self, object key, object value):
         """A fetched value as a program gets it. Short deques become lists, which `json` accepts.
 
-        A write handler gets the stored container, and a read handler gets a copy. Any other thread
-        gets a copy of a list, and the stored container otherwise.
+        A write handler gets the stored container. A read gets a copy, and the program's threads
+        and callbacks get a read-only one.
         """
         cdef KeyTracker tracker = self.tracker
         expose(self, key, value)
@@ -480,11 +521,14 @@ cdef class Keyspace(GrowingDict):
                 value = self.convert_deque(key, value)
             tracker.hold(value)
             return value
+        if not tracker.is_outside():
+            return value
         if tracker.runner_here() == READ_HANDLER:
-            return tracker.read_copies.get(key, value, tracker.digest)
-        if not tracker.may_change() and is_short_list(value):
-            return _ReadOnlyList(value)
-        return value
+            return tracker.read_copies.get(key, self.without_due_fields(value))
+        return copy_for_program(self.without_due_fields(value), True, False)
+
+    cdef object without_due_fields(self, object value):
+        return self.tracker.store.fields.visible(value) if has_field_ttls(value) else value
 
     cdef object convert_deque(self, object key, object items):
         """Replace a short deque with a `list` for a write handler, and return what is then stored.
@@ -528,15 +572,17 @@ cdef class Keyspace(GrowingDict):
                 self.tracker.guard.scope.check_fetch(key)
         if self.tracker.in_machine_write() and not is_scalar(<PyObject*> value):
             expose(self, key, value)
+            if self.tracker.is_outside():
+                value = self.without_due_fields(value)
             return self.tracker.machine_copies.get(key, value, self.tracker.has_plain_lists)
         given = self.for_program(key, value)
-        if self.tracker.is_recording():
-            self.tracker.note_fetch(key, value if type(given) is _ReadOnlyList else given)
+        if self.tracker.is_recording() and not self.tracker.is_outside():
+            self.tracker.note_fetch(key, given)
         return given
 
     def __getitem__(self, key, /):
         self.tracker.use_key(key)
-        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        cdef PyObject* found = self.find_visible(key)
         if found is NULL:
             raise KeyError(key)
         if never_packs(found):  # immutable
@@ -546,8 +592,8 @@ cdef class Keyspace(GrowingDict):
     def get(self, key, default=None, /):
         """As `dict.get`."""
         self.tracker.use_key(key)
-        cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        if found is NULL or self.tracker.hides(key):
+        cdef PyObject* found = self.find_visible(key)
+        if found is NULL:
             return default
         if never_packs(found):  # immutable
             return <object> found
@@ -648,7 +694,7 @@ cdef class Keyspace(GrowingDict):
     def pop(self, key, default=_nothing, /):
         """As `dict.pop`."""
         self.tracker.use_key(key)
-        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        cdef PyObject* found = self.find_visible(key)
         if found is NULL:
             if default is _nothing:
                 raise KeyError(key)
@@ -687,7 +733,7 @@ cdef class Keyspace(GrowingDict):
         """As `dict.setdefault`."""
         self.tracker.guard.permit(key, "R")
         self.tracker.expire(key)
-        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        cdef PyObject* found = self.find_visible(key)
         if found is NULL:
             self[key] = default
             return default
@@ -751,6 +797,8 @@ cdef class Keyspace(GrowingDict):
         self.tracker.use_all_keys()
         if self.tracker.in_machine_write():
             return {key: self[key] for key in self}.values()
+        if self.needs_views():
+            return LiveValues(self)
         if self.tracker.is_recording():
             self.tracker.note_fetch_of_all(self)
         return dict.values(self) if self.warm_max < 0 else LiveValues(self)
@@ -760,6 +808,8 @@ cdef class Keyspace(GrowingDict):
         self.tracker.use_all_keys()
         if self.tracker.in_machine_write():
             return {key: self[key] for key in self}.items()
+        if self.needs_views():
+            return LiveItems(self)
         if self.tracker.is_recording():
             self.tracker.note_fetch_of_all(self)
         return dict.items(self) if self.warm_max < 0 else LiveItems(self)

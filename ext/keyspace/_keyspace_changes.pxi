@@ -55,20 +55,6 @@ cdef class ChangeDigest:
         self.forget_keys()
         return mixed(mixed(IS_COMMAND, safe_digest(name)), total)
 
-    cdef object end_read(self, Keyspace data, dict copies):
-        """Stop, and return a key whose container or copy a read has changed, or `_nothing`.
-
-        This second use of the class catches read handlers that change data. `copies` has the copies
-        that the handler got in place of the stored containers, by key.
-        """
-        changed = _nothing
-        self.is_on = False
-        for key, before in self.fetched.items():
-            if safe_digest(copies.get(key, data.get_unpacked(key))) != <u64>before:
-                changed = key
-        self.forget_keys()
-        return changed
-
     def touched(self, Keyspace data, /):
         """Return the keys changed since `begin`, and those whose containers were only fetched.
 
@@ -103,12 +89,6 @@ cdef class ChangeDigest:
             PyDict_SetItem(self.fetched, key, safe_digest(container))
         else:
             self.has_overflowed = True
-        return 0
-
-    cdef int note_copy(self, object key, object copy) except -1:
-        """A read has got a copy of a fetched container. Make that the baseline for `end_read`."""
-        if key in self.fetched:
-            self.fetched[key] = safe_digest(copy)
         return 0
 
     cdef void note_overflow(self) noexcept:

@@ -287,15 +287,15 @@ cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
     return 0
 
 
-def remaining_keys(Keyspace data, list keys):
-    """Yield those of `keys` that still exist, for a thread that walks while writes go on."""
+def remaining_keys(Keyspace data, keys):
+    """Yield the `keys` that have not expired and still exist. Writes go on while a thread walks."""
     for key in keys:
-        if PyDict_Contains(data, key):
+        if not data.hides(key) and PyDict_Contains(data, key):
             yield key
 
 
 class LiveKeys(KeysView):
-    """The keys view of a keyspace, for other threads than the one that changes it."""
+    """The keys view of a keyspace, for code outside a write."""
 
     __slots__ = ()
 
@@ -306,7 +306,7 @@ class LiveKeys(KeysView):
         return reversed(self._mapping)
 
     def __repr__(self):
-        return repr(dict.keys(self._mapping))
+        return repr(dict.fromkeys(self).keys())
 
 
 class LiveItems(ItemsView):

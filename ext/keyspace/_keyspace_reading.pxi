@@ -1,54 +1,38 @@
 # Keeps code that runs on one node from changing the data in place. Included by _keyspace.pyx.
 #
 # The keyspace can refuse `data["a"] = 1`, but does not see `data["a"].append(1)`. So such code gets
-# copies of containers, and an error afterwards if it has changed one. Within a command, a key
-# gives the same copy each time, up to a limit on the number of keys.
-#
-# Copying a large value for each read would be too slow. So a read gets the stored containers of
-# such a value, and its changes to those are not undone.
+# copies of containers (_keyspace_copies.pxi). Within a command, a key always gives one copy.
 #
 # The caller holds the data lock, and calls `end` on the copies even if the code raises.
-#
-# A change is noticed by comparing digests from before and after. That takes time, so only some runs
-# of a read handler are checked. In the others, a change to a copy is silently dropped.
 
-cdef enum:
-    CHECK_EVERY = 16  # one in this many runs of a read handler is checked
+from decimal import getcontext
 
 
 @cython.final
 @cython.internal
 cdef class ReadCopies:
-    """The copies that the running read handler has got. Only small values are copied."""
+    """The copies that the running read has got."""
 
-    cdef object copier  # copies anything but a plain list, dict or tuple
     cdef dict by_key
-    cdef set hidden_keys  # keys that `node.check_ttl` has found expired, or None
+    cdef bint are_whole  # none may be lazy
+    cdef bint has_lazy  # the read has got a lazy copy, or a view of the keyspace
 
     def __cinit__(self):
         self.by_key = {}
 
-    cdef object get(self, object key, object value, ChangeDigest digest):
+    cdef object get(self, object key, object value):
         cdef Py_ssize_t left = sizes.read_copy_values_max
-        if key in self.by_key:
-            return self.by_key[key]
-        copy = copy_of(list_of(value) if is_short_list(value) else value, &left, self.copier)
-        # Beyond this limit, copies are not remembered, and each fetch makes a new one.
-        if PyDict_Size(self.by_key) < sizes.digested_keys_max:
-            self.by_key[key] = copy
-            # `data.items()` may have digested the original already. A copy of another type has
-            # another digest, which must not be mistaken for a change.
-            if type(copy) is not type(value):
-                digest.note_copy(key, copy)
+        copy = self.by_key.get(key)
+        if copy is None:
+            is_whole = self.are_whole or not is_copied(value) or is_small(value, &left)
+            self.has_lazy = self.has_lazy or not is_whole
+            copy = self.by_key[key] = copy_for_program(value, False, is_whole)
         return copy
 
-    cdef inline object end(self, Keyspace data, ChangeDigest digest):
-        """Drop the copies. Returns a key that `digest` has found changed, or `_nothing`."""
-        changed = digest.end_read(data, self.by_key) if digest.is_on else _nothing
-        self.hidden_keys = None
+    cdef inline void end(self) noexcept:
+        self.has_lazy = False
         if PyDict_Size(self.by_key):
             PyDict_Clear(self.by_key)
-        return changed
 
 
 @cython.final
@@ -56,7 +40,7 @@ cdef class ReadCopies:
 cdef class MachineCopies:
     """The copies that a machine's write has got from `node.data`, which it must not change.
 
-    Unlike a read's copies, they are complete, and are compared after every run.
+    They are whole, and are compared after every run.
     """
 
     cdef object copier
@@ -86,63 +70,48 @@ cdef class MachineCopies:
         return 0
 
 
-class _ReadOnlyList(list):
-    """A copy of a stored list, for code that may not change it."""
-
-    __slots__ = ()
-
-    def __reduce__(self):
-        return list, (list(self),)
-
-    def append(self, *args, **kwargs):
-        refuse("a list")
-
-    clear = extend = insert = pop = remove = reverse = sort = append
-    __setitem__ = __delitem__ = __iadd__ = __imul__ = append
-
-
 @cython.final
 cdef class ReadHandler:
     """Wraps a program's read. Only a plain handler has a `name`; a machine's read has None.
 
-    In-place changes are reported in the first run, and then in every 16th.
+    `copier` is for `copied`. `new_calls(decimals)` gives a `CallContext`, which keeps a handler's
+    changes to the decimal context and to other context variables from reaching the writes.
 
     Use `call` in place of the handler. Python calls a bound method faster than a `__call__`.
     """
 
     cdef object run
     cdef KeyTracker tracker
-    cdef Keyspace data
+    cdef object copier
+    cdef object new_calls
+    cdef object calls  # or None before the first run
     cdef object name
-    cdef unsigned long long runs
     cdef bint has_warned  # of a True inside its answer
 
-    def __init__(self, run, KeyTracker tracker not None, Keyspace data, copier, name=None, /):
-        self.name = name
-        self.run = run
-        self.tracker = tracker
-        self.data = data
-        self.runs = 0
-        tracker.read_copies.copier = copier
+    def __init__(self, run, KeyTracker tracker not None, copier, new_calls, name, /):
+        self.run, self.tracker, self.copier = run, tracker, copier
+        self.new_calls, self.name = new_calls, name
 
     def call(self, node, words, /):
-        """Run the handler. Raises RuntimeError if it changed anything."""
+        """Run the handler."""
         cdef KeyTracker tracker = self.tracker
-        # Inside another read, or a write that is being digested, we leave the digest and the copies
-        # to that outer command, since neither can nest.
+        # Inside another read, or a write that is being digested, we leave the copies to that outer
+        # command.
         if tracker.digest.is_on or tracker.rules().is_read:
             return self.run(node, words)
 
         cdef bint is_outermost = tracker.handler is None
-        if self.runs % CHECK_EVERY == 0:
-            tracker.digest.begin()
-        self.runs += 1
         cdef Runner outer = tracker.enter(tracker.rules().in_read)
         if is_outermost:
             tracker.name_handler(self.name)
 
         try:
-            answer = self.run(node, words)
+            if tracker.runner == READ_HANDLER and self.name is not None:
+                answer = self.run_alone(node, words)
+            else:
+                # A machine has a context of its own, and encodes its answer before we see it.
+                tracker.read_copies.are_whole = True
+                answer = self.run(node, words)
             if is_outermost and self.name is not None and not self.has_warned:
                 self.has_warned = warn_of_inner_true(tracker, self.name, answer)
             return answer
@@ -150,8 +119,24 @@ cdef class ReadHandler:
             tracker.leave(outer)
             if is_outermost:
                 tracker.end_handler()
-            key = tracker.read_copies.end(self.data, tracker.digest)
-            if key is not _nothing:
-                raise RuntimeError(
-                    f"it reads (flag 'r') and changed {shown(key)}: copy the value first"
-                )
+            tracker.read_copies.end()
+
+    cdef object run_alone(self, object node, object words):
+        """Run a plain handler that is no part of a write. Its answer holds no lazy copy."""
+        cdef ReadCopies copies = self.tracker.read_copies
+        copies.are_whole = False
+        try:
+            answer = self.new_context().run(self.run, node, words)
+        except TypeError:
+            if not copies.has_lazy:
+                raise
+            # Code that is written in C may have refused a lazy copy.
+            copies.end()
+            copies.are_whole = True
+            answer = self.new_context().run(self.run, node, words)
+        return copied(answer, self.copier) if copies.has_lazy else answer
+
+    cdef object new_context(self):
+        if self.calls is None or not self.calls.is_unchanged():
+            self.calls = self.new_calls(getcontext())
+        return self.calls.new()

@@ -178,7 +178,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
                     PyDict_SetItem(copy, <object> key, copy_of(<object> item, left, other))
             return copy
         if kind != &PyList_Type and kind != &PyTuple_Type:
-            return other(value)
+            return copy_of(value._plain(), left, other) if is_program_copy(value) else other(value)
         copy = list(value)
         for at in range(len(copy)):
             item = <PyObject*> PyList_GET_ITEM(copy, at)

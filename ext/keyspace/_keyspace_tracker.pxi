@@ -5,7 +5,7 @@
 #
 #   BUILT_IN_CODE ──► WRITE_HANDLER ──► READ_IN_WRITE   a write handler requests a read
 #           │               └─────────► BUILT_IN_CODE   it uses `node.call`
-#           ├───────► READ_HANDLER
+#           ├───────► READ_HANDLER ───► CALL_IN_READ    a read uses `node.call`
 #           └───────► MACHINE_WRITE
 #
 # Each arrow is an `enter`, which the caller undoes with `leave` in a `finally` block. The caller
@@ -17,6 +17,7 @@ cdef enum Runner:
     WRITE_HANDLER  # a program's; every node runs it
     READ_HANDLER  # a program's or a machine's; one node runs it
     READ_IN_WRITE  # the same inside a write handler, where every node runs it
+    CALL_IN_READ  # our own command, which a read has called
     MACHINE_WRITE  # one node runs it, and its own state is not in this keyspace
     RUNNER_COUNT
 
@@ -39,11 +40,12 @@ RULES[<int> WRITE_HANDLER] = Rules(
 )
 RULES[<int> READ_HANDLER] = Rules(
     may_change=False, is_in_write_handler=False, is_read=True,
-    in_read=READ_HANDLER, in_write=READ_IN_WRITE, in_call=READ_HANDLER,
+    in_read=READ_HANDLER, in_write=READ_IN_WRITE, in_call=CALL_IN_READ,
 )
+RULES[<int> CALL_IN_READ] = RULES[<int> READ_HANDLER]
 RULES[<int> READ_IN_WRITE] = Rules(
     may_change=False, is_in_write_handler=True, is_read=True,
-    in_read=READ_IN_WRITE, in_write=READ_IN_WRITE, in_call=READ_HANDLER,
+    in_read=READ_IN_WRITE, in_write=READ_IN_WRITE, in_call=CALL_IN_READ,
 )
 RULES[<int> MACHINE_WRITE] = Rules(
     may_change=False, is_in_write_handler=False, is_read=False,
@@ -88,6 +90,8 @@ cdef class KeyTracker:
     cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.for_program`
+    cdef public bint hides_from_machines  # a machine's write does not see expired keys
+    cdef public object store  # says which keys have expired; None unless programs see this one
     cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
 
     def __cinit__(self):
@@ -254,22 +258,13 @@ cdef class KeyTracker:
             self.notes.note_unsettled_deadline(key)
 
     def drop_expired(self, store, key, /):
-        """Make an expired key vanish for `node.check_ttl`: a write removes it, a read hides it."""
+        """Make an expired key vanish for `node.check_ttl`. Outside a write, it is hidden."""
         if self.runner_here() == WRITE_HANDLER:
             scope = self.guard.swap_scope(None)  # a key expires even if the user may only read it
             try:
                 store.drop_due(key)
             finally:
                 self.guard.swap_scope(scope)
-        elif self.runner_here() == READ_HANDLER:
-            if self.read_copies.hidden_keys is None:
-                self.read_copies.hidden_keys = set()
-            self.read_copies.hidden_keys.add(key)
-
-    cdef inline bint hides(self, object key) except -1:
-        if self.read_copies.hidden_keys is None:
-            return False
-        return self.runner_here() == READ_HANDLER and key in self.read_copies.hidden_keys
 
     def expire_all(self, /):
         """Call this before a handler walks all deadlines. The guard may refuse that."""
@@ -300,6 +295,25 @@ cdef class KeyTracker:
             self.guard.swap_scope(scope)
             self.leave(outer)
         return 0
+
+    # Code outside a write gets copies, and does not see expired keys.
+
+    cdef inline bint may_be_outside(self) noexcept:
+        """A quick test before `is_outside`, which most of our own code fails."""
+        if self.runner != BUILT_IN_CODE and self.runner != WRITE_HANDLER:
+            return True
+        return self.owner != 0 and (not self.is_applying or self.is_other_thread())
+
+    cpdef bint is_outside(self) except -1:
+        """Whether the caller is a program's read, machine, thread or callback."""
+        cdef Runner runner = self.runner_here()
+        if self.store is None:
+            return False
+        if runner != BUILT_IN_CODE:
+            return runner == READ_HANDLER or (runner == MACHINE_WRITE and self.hides_from_machines)
+        if self.is_other_thread():
+            return True
+        return self.owner != 0 and not self.is_applying and self.is_in_programs()
 
     # Before a change
 

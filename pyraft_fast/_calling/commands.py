@@ -9,6 +9,7 @@ from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.replies import plain_reply, record_depth_of
 from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._store.codes import is_plain
+from pyraft_fast._store.copies import copied
 from pyraft_fast.errors import CommandError
 
 
@@ -29,6 +30,8 @@ class CommandCall:
         # parameter of that type, so commands other than data commands get it as 1 or 0.
         if not self._is_data_command:
             values = tuple(int(value) if isinstance(value, bool) else value for value in values)
+        else:  # a record may come from `node.data`, whose read-only types cannot be stored
+            values = copied(values)
         self.words = words_of(values)
 
         # A record is a list or dict that is stored as one element of a collection, as by RPUSH. It

@@ -26,6 +26,11 @@ class DataView:
     methods of a list, but `isinstance` and `json` need `list(value)`. Likewise, an encoder that is
     written in C, such as msgspec, needs `dict(node.data)`.
 
+    Outside a write, expired keys are hidden, and you get copies of the values. Those of threads
+    and callbacks are read-only; `copy.deepcopy` makes a plain one, which any encoder can read. The
+    copy of a large value reads each part when you use it, so hold `node.data_lock` if its parts
+    must be of the same moment.
+
     Values that you assign before the node starts become the first data of a new cluster. A cluster
     that already has data ignores them.
 
@@ -59,18 +64,15 @@ class DataView:
         return self.store.moment_us / 1_000_000
 
     def check_ttl(self, key: str) -> bool:
-        """Whether `key` has no deadline, or one in the future.
-
-        If it has expired, a handler no longer finds it with `in` or `get` after this call.
-        """
+        """Whether `key` has no deadline, or one in the future."""
         store = self.store
         store.tracker.expire_key(key)
         if store.check_ttl(key):
             return True
         if store.level >= rules.PYRAFT_DEADLINES:
-            # As in pyraft, the key is gone after this call. A write removes it; a read hides it.
-            # `expire_key` is not enough: it acts only in a write, and only if the store had a
-            # backlog of expired keys when the handler began.
+            # As in pyraft, the key is gone after this call. Outside a write, it is hidden anyway.
+            # `expire_key` is not enough: it acts only if the store had a backlog of expired keys
+            # when the handler began.
             store.tracker.drop_expired(store, key)
         return False
 

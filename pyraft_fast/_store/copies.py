@@ -8,10 +8,9 @@ need no copy. Instances of a program's own classes are left to the program.
 """
 
 import copy
-from collections.abc import Callable, Sized
+from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native import _keyspace
 from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast.errors import CommandError
@@ -74,25 +73,13 @@ def copy_other(value: Any) -> Any:
     return _VIEWS[kind](value) if kind in _VIEWS else value
 
 
-def copy_small(value: Any) -> Any:
-    """Like `copy_other`, but a large collection is returned as it is.
-
-    Read handlers get their values through this, and should not pay for a large copy at each call.
-    Such a handler may thus hold stored data. `ReadHandler` checks some of its runs for changes.
-    """
-    return (
-        copy_other(value)
-        if isinstance(value, Sized) and len(value) <= thresholds.read_copy_values_max
-        else value
-    )
-
-
 # A view such as `d.keys()` would show later changes to its dict, so it becomes a view of a copy.
 _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {
     type({}.keys()): lambda names: dict.fromkeys(names).keys(),
     type({}.values()): lambda parts: dict(enumerate(map(copied, parts))).values(),
     type({}.items()): lambda items: {name: copied(part) for name, part in items}.items(),
-    # These two are the types of `node.data.values()` and `node.data.items()`.
+    # These are the types of `node.data.keys()`, `values()` and `items()`.
+    _keyspace.LiveKeys: lambda names: dict.fromkeys(names).keys(),
     _keyspace.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
     _keyspace.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
 }

@@ -179,6 +179,7 @@ KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as 
 # user's script, KEYS, SCAN and RANDOMKEY leave out the keys that the user may not read.
 SCOPED_KEYS: Final = 12
 BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
+HIDDEN_FROM_MACHINES: Final = 12  # a machine's write does not find expired keys in `node.data`
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
 WAL_FILES: Final = 12  # a node renames its `*.log` files to `*.wal`
 QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not told its error

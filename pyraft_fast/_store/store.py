@@ -174,6 +174,7 @@ class Store:
         # Turn packing on. The argument is how many recently used collections stay unpacked.
         self.data.pack(thresholds.unpacked_collections_max if main is None else main.data.warm_max)
         self.data.keeps_raw = isinstance(number, int)  # named stores hold no raw texts
+        self.tracker.store = self if isinstance(number, int) else None
         # Warns once many raw texts have been decoded for the program, which costs memory.
         # This callback must not refer to the store. The garbage collector does not see it, and
         # could never free such a cycle.
@@ -277,6 +278,7 @@ class Store:
         self.tracker.stored.tracks_holds = level >= rules.HELD_CONTAINERS
         if isinstance(self.number, int):
             self.tracker.has_plain_lists = self.behaviour.has_plain_lists
+            self.tracker.hides_from_machines = level >= rules.HIDDEN_FROM_MACHINES
         self._digests_updates: bool = self.behaviour.digests_updates  # read by most writes
 
     def allows(self, level: int) -> bool:
@@ -660,7 +662,7 @@ class Store:
         return self._count_by_deadlines() - sum(map(self.check_ttl, hashes))
 
     def _count_by_deadlines(self) -> int:
-        count = len(self.data)
+        count = self.data.stored_count()
         due = self.deadlines.due_keys(self.now_ms, self.wall_ms, sys.maxsize)
         return count - count_present(self.data, due) if due else count
 
@@ -900,7 +902,7 @@ class Dump:
 class TtlView(MutableMapping[Key, float]):
     """`node.ttl`: maps keys to expiry times in epoch seconds. Assigning sets a deadline.
 
-    A write handler does not see the deadlines of expired keys that still await removal.
+    It leaves out the expired keys that still await removal.
     """
 
     __slots__ = ("_store",)
@@ -910,7 +912,13 @@ class TtlView(MutableMapping[Key, float]):
 
     def __getitem__(self, key: Key) -> float:
         self._store.tracker.expire_key(key)
-        return float(self._store.date_ms(self._store.deadlines[key]) / 1000)
+        deadline = self._store.deadlines[key]
+        if self._hides(deadline):
+            raise KeyError(key)
+        return float(self._store.date_ms(deadline) / 1000)
+
+    def _hides(self, deadline: int) -> bool:
+        return self._store.is_due(deadline) and self._store.tracker.is_outside()
 
     def __setitem__(self, key: Key, ts: float) -> None:
         self._store.set_ttl(key, ts)
@@ -921,7 +929,8 @@ class TtlView(MutableMapping[Key, float]):
 
     def __iter__(self) -> Iterator[Key]:
         self._store.tracker.expire_all()
-        deadlines = dict(self._store.deadlines.items())  # another thread may change the original
+        pairs = list(self._store.deadlines.items())  # another thread may change the original
+        deadlines = {key: deadline for key, deadline in pairs if not self._hides(deadline)}
         date_ms = self._store.date_ms
         # Sorted, since snapshots do not preserve their order.
         return iter(sorted(deadlines, key=lambda key: (date_ms(deadlines[key]), str(key))))
@@ -931,7 +940,9 @@ class TtlView(MutableMapping[Key, float]):
         # raise. Its count may then include expired keys.
         if not self._store.tracker.guard.is_on:
             self._store.tracker.expire_all()
-        return len(self._store.deadlines)
+        store = self._store
+        hidden = store.due_candidates(sys.maxsize) if store.tracker.is_outside() else None
+        return len(store.deadlines) - len(hidden or ())
 
     def __repr__(self) -> str:
         return repr(dict(self))

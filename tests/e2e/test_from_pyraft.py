@@ -94,7 +94,7 @@ def test_data_change_only_through_the_log(node: RaftNode) -> None:
         lambda: node.data["kept"].append("b"), lambda: node.set_ttl("kept", 1),
     )  # fmt: skip
     for change in changes:
-        with pytest.raises(RuntimeError, match=r"nodes would differ.*node\.request_async\('set'"):
+        with pytest.raises(RuntimeError, match=r"nodes would differ.*node\.request_async\('h?set'"):
             change()
     with pytest.raises(RaftException, match="nodes would differ"):
         node.propose(["poke"])

@@ -243,16 +243,3 @@ def test_only_a_queue_keeps_a_job_that_was_taken(node: RaftNode) -> None:
         exec(right, names)
         assert client[Mail].give_back(names["job"].id, names["job"].attempt)
         assert client[Mail].take().body == "ann"
-
-
-def test_a_change_from_a_thread_does_not_reach_other_nodes(tmp_path: Path) -> None:
-    first, second = (f"{LOOPBACK}:{free_port()}" for _ in range(2))
-    # With digests, the nodes would notice their difference if the last HSET is a sampled entry.
-    with (
-        RaftNode("1", first, folder=tmp_path / "n1", digests="off") as node,
-        RaftNode("2", second, {"1": first}, folder=tmp_path / "n2", digests="off") as other,
-    ):
-        node.call("hset", "prices", "pen", "2")
-        for code, price in zip(halves("node.data"), ("2", "3"), strict=True):
-            exec(code, {"node": node})
-            assert other.call("hget", "prices", "pen") == price

@@ -57,7 +57,7 @@ INTERNALS = {
     "the bytes of a decimal context": Internal(
         r"import has_memory_image",
         r"= check_decimal_bytes\(\)",
-        {"machines/_state/call_context.py": "a machine's calls share a context that none changed"},
+        {"_commands/call_context.py": "a machine's calls share a context that none changed"},
     ),
     # These have no other way, so a failed check raises ImportError.
     "the fields of lists and bytearrays": Internal(

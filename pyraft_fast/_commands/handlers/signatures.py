@@ -61,8 +61,8 @@ def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
 def read_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     """Like `write_handler`, for a function that only reads. It runs on the node that is asked.
 
-    In `node.data`, it can still find a key that has just expired. To hide such a key, call
-    `node.check_ttl(key)` first, or read it with `node.call`.
+    It gets copies from `node.data`, which it may change. If it raises TypeError while it has the
+    copy of a large value, it runs once more, with a copy that encoders such as msgspec can read.
     """
     mark(function, kind=READ, is_typed=True)
     return function

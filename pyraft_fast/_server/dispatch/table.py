@@ -26,6 +26,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.acl.scope import scoped
+from pyraft_fast._commands.call_context import CallContext
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
@@ -61,7 +62,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._store import agreement
 from pyraft_fast._store.agreement import unpinned
-from pyraft_fast._store.copies import copy_small
+from pyraft_fast._store.copies import copy_other
 from pyraft_fast._store.databases import name_in
 from pyraft_fast._store.handler_warnings import OTHER_DATABASE
 from pyraft_fast._store.rules import GROUPED_HANDLERS, SCOPED_KEYS
@@ -468,7 +469,7 @@ class DispatchTable:
         return command
 
     def _reading(self, spec: CommandSpec, function: Handler, target: int) -> Handler:
-        """Wrap a program's read, so that it is caught if it changes the data.
+        """Wrap a program's read, so that it cannot change the data.
 
         A read runs on one node, so such a change would make the nodes differ. In another database
         it needs two guards, since it can still reach database 0 through the program's own `node`.
@@ -484,8 +485,8 @@ class DispatchTable:
             selected = store.databases.at(target)
             if spec.in_callers_database:
                 function = in_database(function, self._host, selected)
-            function = ReadHandler(function, selected.tracker, selected.data, copy_small, name).call
-        guarded = ReadHandler(function, store.tracker, store.data, copy_small, name)
+            function = ReadHandler(function, selected.tracker, copy_other, CallContext, name).call
+        guarded = ReadHandler(function, store.tracker, copy_other, CallContext, name)
         return self.wrap_read(guarded.call)
 
     def _writing(self, spec: CommandSpec, target: int) -> Handler:

@@ -55,7 +55,7 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
     `touched` records the writes. If it is an `EditRecorder`, the chunk also gets some of its edits.
     """
     chunk, size = Chunk(), 0
-    stores = [database for database in store.databases.selectable() if database.data]
+    stores = [database for database in store.databases.selectable() if database.data.stored_count()]
     editor = touched if isinstance(touched, EditRecorder) else None
     for names, items, pack in (
         (waiting.keys, chunk.keys, partial(_take_key, stores, touched)),
@@ -124,7 +124,7 @@ def _looks_long(value: Any) -> bool:
 def _item_of(stores: list[Store], key: Hashable, has_deadlines: bool = True) -> list[object]:
     item = [plain_key(key)]
     for store in stores:
-        if key in store.data:
+        if dict.__contains__(store.data, key):  # to a task, `in` hides expired keys
             code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
             deadline = store.deadlines.get(key) if has_deadlines else None
             item.append([store.number, code, value, deadline])

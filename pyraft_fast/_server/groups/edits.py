@@ -113,7 +113,7 @@ class EditRecorder(DirtyKeys):
         """Queue a key's values in these stores, and from here on every write to it."""
         self.followed[key] = object()
         for store in stores:
-            if key in store.data:
+            if dict.__contains__(store.data, key):  # to a task, `in` hides expired keys
                 head = ["add", plain_key(key), store.number]
                 self._append(key, _pieces(head, dict.__getitem__(store.data, key)))
                 self._copies += 1

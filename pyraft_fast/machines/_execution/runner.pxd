@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._commands.machine_call cimport source_of, trace_of
 from pyraft_fast._native._keyspace cimport get_untracked
-from pyraft_fast.machines._state.call_context cimport CallContext
+from pyraft_fast._commands.call_context cimport CallContext
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 from pyraft_fast.machines._values.value_type cimport ValueType
 

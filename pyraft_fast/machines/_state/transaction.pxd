@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast.machines._state.call_context cimport CallContext
+from pyraft_fast._commands.call_context cimport CallContext
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.rules cimport MachineRules
 from pyraft_fast.machines._state.write_set cimport WriteSet

@@ -18,11 +18,11 @@ from collections.abc import Callable
 from threading import get_ident
 from typing import Any
 
+from pyraft_fast._commands.call_context import CallContext
 from pyraft_fast._store.computed import outdate
 from pyraft_fast._store.results import StoreChange
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._state.call_context import CallContext
 from pyraft_fast.machines._state.interfaces import ChangeFeed, DefaultRequests, UndoLog
 from pyraft_fast.machines._state.migrate_signals import MetUnknownFields
 from pyraft_fast.machines._state.overlay import Overlay

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._native._keyspace import ReadHandler
 from pyraft_fast._store.agreement import LEVEL, Agreement
-from pyraft_fast._store.copies import copied, copy_small
+from pyraft_fast._store.copies import copied
 from pyraft_fast.errors import RaftException
 from tests.unit.commands import random_commands as basic
 from tests.unit.commands import random_data_commands as derived
 from tests.unit.commands.fake_node import FakeNode
+from tests.unit.handlers.running import read
 
 DEALS = [
     basic.strings, basic.generic, basic.hashes, basic.lists, basic.sets, basic.zsets, basic.popping,
@@ -23,10 +23,6 @@ xsetid x 9999999999999-0,xtrim x maxlen 2,xgroup setid x g 0,xgroup delconsumer 
 hset h a 1,hexpire h 100 fields 1 a,hpersist h fields 1 a,hgetdel h fields 1 a"""
 
 
-def as_read(node: FakeNode, function: Any, words: list[Any]) -> None:
-    ReadHandler(function, node.store.tracker, node.data, copy_small).call(node, words)
-
-
 def as_machine(node: FakeNode, function: Any, words: list[Any]) -> None:
     node.store.tracker.begin_machine_write(copied)
     try:
@@ -36,7 +32,7 @@ def as_machine(node: FakeNode, function: Any, words: list[Any]) -> None:
 
 
 @pytest.mark.parametrize("warm_max", [0, 4096])
-@pytest.mark.parametrize("call", [as_read, as_machine])
+@pytest.mark.parametrize("call", [read, as_machine])
 def test_a_built_in_write_changes_nothing_outside_a_write(call: Any, warm_max: int) -> None:
     node, dealer = FakeNode(step_ms=1), basic.Dealer(warm_max)
     node.store.agree(Agreement(level=LEVEL))

@@ -4,6 +4,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from pyraft_fast._commands.call_context import CallContext
+from pyraft_fast._native._keyspace import ReadHandler
+from pyraft_fast._store.copies import copy_other
 from pyraft_fast.testing import Cluster
 
 # These handlers cannot be imported by the process that would replay them.
@@ -32,3 +35,9 @@ def running(**constants):
         cluster.write = lambda *words: cluster.command("write", *words)
         cluster.get = lambda expression: cluster.command("read", f"answer = {expression}")
         yield cluster
+
+
+def read(node, handler, words=("read",)):
+    """Run a function of `(node, words)` as a read handler."""
+    guarded = ReadHandler(handler, node.store.tracker, copy_other, CallContext, "read")
+    return guarded.call(node, words)

@@ -4,10 +4,9 @@ import pytest
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data_view import DataView
-from pyraft_fast._native._keyspace import ReadHandler
 from pyraft_fast._store.agreement import LEVEL, Agreement
-from pyraft_fast._store.copies import copy_small
 from pyraft_fast._store.value_check import writing
+from tests.unit.handlers.running import read
 
 NOW_MS = 1_700_000_000_000
 
@@ -68,8 +67,7 @@ def test_check_ttl_hides_an_expired_key_from_one_read(node):
         return node.check_ttl("cart"), "cart" in node.data, node.data.get("cart")
 
     write(node, lambda: node.set_ttl("cart", node.now() + 1))
-    read = ReadHandler(body, node.store.tracker, node.data, copy_small, "read").call
     node.store.begin_read(NOW_MS + 1000)
-    assert read(node, ["read"]) == (False, False, None)
+    assert read(node, body) == (False, False, None)
     node.store.begin_read(NOW_MS)
-    assert read(node, ["read"]) == (True, True, ["old"])
+    assert read(node, body) == (True, True, ["old"])

@@ -1,6 +1,5 @@
 """A handler does what plain Python does, whichever paths the sizes of its data select."""
 
-from contextlib import suppress
 from random import Random
 
 import pytest
@@ -65,9 +64,7 @@ def test_handlers_agree_with_plain_python(seed):
             if "node.data['record']" in source:
                 finish_checks(cluster)
 
-            # A read gets the stored parts of a value beyond this size, as docs/pitfalls.md warns.
-            with using({"read_copy_values_max": 10**6}), suppress(RuntimeError):
-                cluster.send("spoil", rng.choice(LISTS))
+            cluster.send("spoil", rng.choice(LISTS))
             if rng.random() < 0.05:
                 cluster.restart()
             if rng.random() < 0.5 or number == HANDLERS - 1:  # looking unpacks the values

@@ -6,7 +6,7 @@ from contextvars import ContextVar
 import pytest
 
 from pyraft_fast import Machine, read, write
-from pyraft_fast.machines._state import call_context
+from pyraft_fast._commands import call_context
 from pyraft_fast.testing import Cluster
 
 LEFT = ContextVar("left", default="")

@@ -386,7 +386,7 @@ def test_keys_expire_through_the_log_on_an_idle_leader(tmp_path: Path) -> None:
         client.ask("SET k v PX 1000", "SET other v")
         before = len(log.records)
         log.time_ms += 2000
-        eventually(lambda: "k" not in node.data)
+        eventually(lambda: not dict.__contains__(node.data, "k"))
         assert len(log.records) == before + 1
         assert client.ask("GET other") == "v"
 
@@ -398,7 +398,7 @@ def test_reads_hide_expired_keys_before_the_log_removes_them(tmp_path: Path) -> 
         assert client.ask("SET k v PX 1000", "GET k") == ["OK", "v"]
         log.time_ms += 2000
         assert client.ask("GET k", "EXISTS k") == [None, 0]
-        assert "k" in node.data
+        assert dict.__contains__(node.data, "k")
 
 
 def test_stopping_answers_everybody(tmp_path: Path) -> None:

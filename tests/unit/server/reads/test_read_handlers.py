@@ -1,4 +1,4 @@
-"""Read handlers must not change data. The store refuses the change, or else it is reported."""
+"""Read handlers must not change data. The store refuses the change, or hands out a copy."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -7,11 +7,10 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.noop import idle
-from pyraft_fast._native._keyspace import ReadHandler
-from pyraft_fast._store.copies import copy_small
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from tests.unit.commands.fake_node import FakeNode
+from tests.unit.handlers.running import read
 from tests.unit.server.fake import FakeLog, running
 
 REFUSED: dict[str, Callable[[Any], Any]] = {
@@ -29,7 +28,7 @@ REFUSED: dict[str, Callable[[Any], Any]] = {
     "deadline": lambda node: node.store.set_ttl("k", 4e9),
     "ttl": lambda node: node.store.ttl.__setitem__("k", 4e9),
 }
-TOLD: dict[str, Callable[[Any], Any]] = {
+IN_PLACE: dict[str, Callable[[Any], Any]] = {
     "dict": lambda node: node.data["dict"].update(a=2),
     "inner": lambda node: node.data["dict"]["b"].append(3),
     "set": lambda node: node.data["set"].add("new"),
@@ -78,16 +77,14 @@ def test_a_read_that_changes_the_keyspace_is_refused(
         assert client.ask("SET k 3", "GET k") == ["OK", "3"]
 
 
-@pytest.mark.parametrize("name", TOLD)
-def test_a_read_that_changes_a_value_in_place_is_reported(tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize("name", IN_PLACE)
+def test_a_read_that_changes_a_value_in_place_changes_its_copy(tmp_path: Path, name: str) -> None:
     with running(tmp_path) as node, node.client() as client:
         node.in_loop(lambda: filled(node))
-        node.worker.handler["peek"] = [lambda node, words: str(TOLD[name](node)), "r", 0, 0]
+        node.worker.handler["peek"] = [lambda node, words: str(IN_PLACE[name](node)), "r", 0, 0]
         before = seen(node)
-        told = [client.ask("PEEK") for _ in range(33)]
-        assert [at for at, line in enumerate(told) if line.startswith("-")] == [0, 16, 32]
+        assert not client.ask("PEEK").startswith("-")
         assert seen(node) == before
-        assert told[0].startswith("-ERR handler 'peek' failed: RuntimeError: it reads (flag 'r')")
 
 
 @pytest.mark.parametrize("name", HARMLESS)
@@ -97,8 +94,7 @@ def test_a_read_that_changes_nothing_is_allowed(tmp_path: Path, name: str) -> No
         assert client.ask("HSET hash a 1", "HEXPIRE hash 999 FIELDS 1 a") == [1, [1]]
         before = seen(node)
         node.worker.handler["peek"] = [lambda node, words: str(HARMLESS[name](node)), "r", 0, 0]
-        for _ in range(17):
-            assert not client.ask("PEEK").startswith("-")
+        assert not client.ask("PEEK").startswith("-")
         assert seen(node) == before
 
 
@@ -178,9 +174,7 @@ def test_built_in_reads_change_no_data() -> None:
     lines = [line.split() for row in rows for line in row.split("|") if line]
     node.store.begin_read(node.store.now_ms)
     for words in lines:
-        ReadHandler(reads[words[0]], node.store.tracker, node.store.data, copy_small).call(
-            node, words
-        )
+        read(node, reads[words[0]], words)
     assert seen(node) == before
     assert {words[0] for words in lines} == set(reads) - {
         "raft.state",

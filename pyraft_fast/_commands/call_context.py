@@ -1,4 +1,4 @@
-"""The context variables in which a machine's method runs.
+"""The context variables in which a machine's method or a read handler runs.
 
 A method should behave alike in any thread, and whatever ran before it. So it starts without context
 variables, except for a decimal context that is a copy of the node's. Making that copy costs more

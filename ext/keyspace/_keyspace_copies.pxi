@@ -1,0 +1,504 @@
+# The copies that a program gets from `node.data` outside a write. Included by _keyspace.pyx.
+#
+# A read handler may change its copy. Those of threads and callbacks are read-only, since their
+# authors probably mean to change the data.
+#
+# A small value is copied at once. A large one gets a *lazy* copy, which copies each part when it is
+# used, so that `node.data["users"]["ann"]` costs the same for any number of users. The first change
+# *fills* it with all parts.
+#
+# An encoder that is written in C reads a dict's or list's memory, past these methods. So that
+# memory has the stored parts until the copy is filled. Where even that would take too long, the
+# encoder must raise TypeError rather than miss data: a dict holds one `Unfilled`, and the copy of a
+# list is no real `list`. A read handler then runs again with whole copies (`ReadHandler`).
+
+import operator
+
+cdef extern from "Python.h":
+    object PyInstanceMethod_New(object function)  # a compiled function does not bind by itself
+
+
+cdef inline bint is_immutable(PyObject* value) noexcept:
+    return is_scalar(value) and not is_raw(value)
+
+
+cdef bint is_flat(object entries) noexcept:
+    cdef PyObject* part
+    cdef Py_ssize_t at = 0
+    while PyDict_Next(entries, &at, NULL, &part):
+        if not (is_immutable(part) or part == <PyObject*> True or part == <PyObject*> False):
+            return False
+    return True
+
+
+cdef bint is_small(object value, Py_ssize_t* left) except -1:
+    """Whether a container and its parts have at most `left` elements, which this counts down."""
+    left[0] -= len(value)
+    if left[0] < 0:
+        return False
+    if PyDict_Check(value) or isinstance(value, (list, tuple, deque)):
+        for part in dict.values(value) if PyDict_Check(value) else value:
+            if not is_scalar(<PyObject*> part) and is_copied(part) and not is_small(part, left):
+                return False
+    return True
+
+
+cdef inline bint is_copied(object value) except -1:
+    """Whether a stored value is a container. Below level 12, it may be of any class."""
+    if PyDict_Check(value) or isinstance(value, (list, tuple, deque)):
+        return True
+    return form_of(value) != NO_FORM or type(value) is set
+
+
+cdef object copy_for_program(object value, bint is_read_only, bint is_whole):
+    """A copy of a stored value, or of a part of one. Unless `is_whole`, it may be lazy."""
+    cdef Py_ssize_t left = sizes.read_copy_values_max
+    if is_scalar(<PyObject*> value):
+        return str(value) if type(value) is RawText else value
+    if type(value) is dict and PyDict_Size(value) <= left and is_flat(value):  # the usual record
+        return ReadOnlyDict(value) if is_read_only else PyDict_Copy(value)
+    if not is_copied(value):
+        return value
+
+    is_whole = is_whole or is_small(value, &left)
+    if PyDict_Check(value):
+        if not is_whole:
+            return LazyDict(value, is_read_only)
+        entries = PyDict_Copy(value)
+        copy_entries(entries, is_read_only)
+        if is_read_only:
+            return ReadOnlyDict(entries)
+        is_tree = form_of(value) == FORM_TREE and not has_field_ttls(value)
+        return type(value)(entries) if is_tree else entries
+
+    if not isinstance(value, (list, tuple, deque)):  # a set, a sorted set or a stream
+        value = value.copy() if is_whole else value
+        return value if is_whole and not is_read_only else LazyValue(value, is_read_only)
+    if not (is_whole or PyTuple_Check(value)):
+        is_short = len(value) <= sizes.plain_list_max
+        return LazyList(value, is_read_only) if is_short else LazyLongList(value, is_read_only)
+
+    cdef list items = list_of(value)
+    cdef Py_ssize_t at
+    for at in range(len(items)):
+        if not is_immutable(<PyObject*> PyList_GET_ITEM(items, at)):
+            items[at] = copy_part(items[at], is_read_only, is_whole)
+    if PyTuple_Check(value):
+        return tuple(items)
+    return ReadOnlyList(items) if is_read_only else items
+
+
+cdef object copy_part(object part, bint is_read_only, bint is_whole):
+    Py_EnterRecursiveCall(b" while a value is copied")
+    try:
+        return copy_for_program(part, is_read_only, is_whole)
+    finally:
+        Py_LeaveRecursiveCall()
+
+
+cdef int copy_entries(object entries, bint is_read_only) except -1:
+    cdef PyObject* key
+    cdef PyObject* part
+    cdef Py_ssize_t at = 0
+    while PyDict_Next(entries, &at, &key, &part):
+        if not is_immutable(part):
+            PyDict_SetItem(entries, <object> key, copy_part(<object> part, is_read_only, True))
+    return 0
+
+
+def _refuse_change(*args, **kwargs):
+    raise RuntimeError(
+        "only a handler that writes may change data, or the nodes would differ. From a thread, "
+        "task or callback, send a command instead, as in node.request_async('hset', key, field, "
+        "value). For a value of your own, take copy.deepcopy(node.data[key])"
+    )
+
+
+_DICT_CHANGES = "clear pop popitem setdefault update __setitem__ __delitem__ __ior__".split()
+_LIST_CHANGES = (
+    "append clear extend insert pop remove reverse sort __setitem__ __delitem__ __iadd__ __imul__"
+).split()
+_OTHER_CHANGES = frozenset(
+    "add add_all appendleft delete discard extendleft pop_at popleft rotate take take_at trim "
+    "__iand__ __isub__ __ixor__".split() + _DICT_CHANGES + _LIST_CHANGES
+)
+# These use a set or sorted set without changing it, and hand out no part that could be changed.
+_OTHER_READS = frozenset(
+    "count difference flat has index intersection isdisjoint issubset issuperset members rank "
+    "score slice union".split()
+)
+
+
+class ProgramCopy:
+    """The base of all copies that are not of a plain type. `_plain()` gives a shallow plain one."""
+
+    __slots__ = ()
+
+    def __reduce_ex__(self, protocol):
+        return operator.getitem, ([self._plain()], 0)
+
+    def __copy__(self):
+        return self._plain()
+
+
+cdef inline bint is_program_copy(object value) except -1:
+    return issubclass(type(value), ProgramCopy)
+
+
+class ReadOnlyDict(ProgramCopy, dict):
+    __slots__ = ()
+
+    def _plain(self):
+        return dict(self)
+
+
+class ReadOnlyList(ProgramCopy, list):
+    __slots__ = ()
+
+    def _plain(self):
+        return list(self)
+
+
+class FilledDict(ProgramCopy, dict):
+    """What a `LazyDict` becomes at its first change. Both need the same slots for that."""
+
+    __slots__ = ("_stored", "_parts")
+
+    def _plain(self):
+        return dict(self)
+
+
+class FilledList(ProgramCopy, list):
+    """The same for a `LazyList`."""
+
+    __slots__ = ("_parts",)
+
+    def _plain(self):
+        return list(self)
+
+
+cdef object part_of(dict parts, object stored):
+    """The copy of a part. `parts` has the earlier ones by id, or is None if they are read-only."""
+    if is_immutable(<PyObject*> stored):
+        return stored
+    if parts is None:
+        return copy_for_program(stored, True, False)
+    address = <object> <size_t> <void*> stored
+    copy = parts.get(address)
+    if copy is None:
+        copy = parts[address] = copy_for_program(stored, False, False)
+        originals = parts.get(None)  # they stay alive, so that their ids are not reused
+        if originals is None:
+            originals = parts[None] = []
+        (<list> originals).append(stored)
+    return copy
+
+
+def _parts_in(dict parts, stored):
+    for part in stored:
+        yield part_of(parts, part)
+
+
+class Unfilled:
+    """Stands for a large dict's entries. An encoder's error shows its name, which is the remedy."""
+
+    __slots__ = ()
+
+
+Unfilled.__name__ = "part of a large dict from node.data (take copy.deepcopy of that dict)"
+
+
+class LazyDict(ProgramCopy, dict):
+    __slots__ = ("_stored", "_parts")
+
+    def __init__(self, stored, bint is_read_only):
+        self._parts = None if is_read_only else {}
+        self._stored = stored
+        if PyDict_Size(stored) <= sizes.shallow_copy_entries_max:
+            if is_read_only:  # a write may change the original at any time
+                self._stored = stored = PyDict_Copy(stored)
+            dict.update(self, stored)
+        else:
+            PyDict_SetItem(self, "", Unfilled())
+
+    def _entries(self):
+        """The stored entries, for a loop. Writes go on while a thread is in one."""
+        return self._stored if self._parts is not None else PyDict_Copy(self._stored)
+
+    def _plain(self):
+        cdef dict parts = self._parts
+        return {key: part_of(parts, part) for key, part in dict.items(self._entries())}
+
+    def _fill(self):
+        entries = self._plain()
+        PyDict_Clear(self)
+        dict.update(self, entries)
+        self._stored = self._parts = None
+        self.__class__ = FilledDict
+        return self
+
+    def __getitem__(self, key):
+        return part_of(self._parts, self._stored[key])
+
+    def get(self, key, default=None, /):
+        part = self._stored.get(key, _nothing)
+        return default if part is _nothing else part_of(self._parts, part)
+
+    def __contains__(self, key):
+        return key in self._stored
+
+    def __len__(self):
+        return len(self._stored)
+
+    def __iter__(self):
+        return iter(self._entries())
+
+    def __reversed__(self):
+        return reversed(self._entries())
+
+    def keys(self):
+        return LazyKeys(self)
+
+    def values(self):
+        return LazyValues(self)
+
+    def items(self):
+        return LazyItems(self)
+
+    def copy(self):
+        return self._plain()
+
+
+class LazyKeys(ProgramCopy, KeysView):
+    __slots__ = ()
+
+    def _plain(self):
+        return dict.fromkeys(self).keys()
+
+    def __iter__(self):
+        return iter(self._mapping)
+
+    def __reversed__(self):
+        return reversed(self._mapping)
+
+
+def _lazy_items(entries, order):
+    """Yield the items of a `LazyDict`, which the loop's body may fill and change."""
+    if type(entries) is not LazyDict:
+        yield from order(dict.items(entries))
+        return
+    cdef dict parts = entries._parts
+    lazy = LazyDict
+    for key, part in order(dict.items(entries._entries())):
+        yield key, part_of(parts, part) if type(entries) is lazy else entries[key]
+
+
+class LazyItems(ProgramCopy, ItemsView):
+    __slots__ = ()
+
+    def _plain(self):
+        return self._mapping._plain().items()
+
+    def __iter__(self):
+        return _lazy_items(self._mapping, iter)
+
+    def __reversed__(self):
+        return _lazy_items(self._mapping, reversed)
+
+
+class LazyValues(ProgramCopy, ValuesView):
+    __slots__ = ()
+
+    def _plain(self):
+        return self._mapping._plain().values()
+
+    def __iter__(self):
+        return map(operator.itemgetter(1), _lazy_items(self._mapping, iter))
+
+    def __reversed__(self):
+        return map(operator.itemgetter(1), _lazy_items(self._mapping, reversed))
+
+
+class LazyList(ProgramCopy, list):
+    """Only its dicts are copied late, because `heapq` takes other elements past our methods."""
+
+    __slots__ = ("_parts",)
+
+    def __init__(self, stored, bint is_read_only):
+        cdef list items = list_of(stored)
+        cdef PyObject* part
+        cdef Py_ssize_t at
+        cdef bint is_compared = len(items) > 2  # so that a heap of dicts would raise TypeError
+        for at in range(len(items)):
+            part = <PyObject*> PyList_GET_ITEM(items, at)
+            if not (is_immutable(part) or (is_compared and PyDict_Check(<object> part))):
+                items[at] = copy_part(<object> part, is_read_only, False)
+        list.extend(self, items)
+        self._parts = None if is_read_only else {}
+
+    def _part(self, part):
+        is_stored = PyDict_Check(part) and list.__len__(self) > 2
+        return part_of(self._parts, part) if is_stored else part
+
+    def _plain(self):
+        return [self._part(part) for part in list.__iter__(self)]
+
+    def _fill(self):
+        list.__setitem__(self, slice(None), self._plain())
+        self._parts = None
+        self.__class__ = FilledList
+        return self
+
+    def __getitem__(self, index):
+        found = list.__getitem__(self, index)
+        return [self._part(part) for part in found] if type(index) is slice else self._part(found)
+
+    def __iter__(self):
+        for part in list.__iter__(self):  # the loop's body may fill the list
+            yield self._part(part) if PyDict_Check(part) and type(self) is LazyList else part
+
+    def __reversed__(self):
+        for part in list.__reversed__(self):
+            yield self._part(part) if PyDict_Check(part) and type(self) is LazyList else part
+
+    def copy(self):
+        return self._plain()
+
+
+class LazyValue(ProgramCopy):
+    """Stands for a set, a sorted set or a stream."""
+
+    __slots__ = ("_value", "_parts", "_is_filled")
+    __hash__ = None
+
+    def __init__(self, value, bint is_read_only):
+        self._value, self._is_filled = value, False
+        self._parts = None if is_read_only else {}
+
+    @property
+    def __class__(self):
+        return type(self._value)
+
+    def _plain(self):
+        return self._value.copy()
+
+    def _fill(self):
+        if not self._is_filled:
+            self._value, self._is_filled = self._plain(), True
+        return self._value
+
+    def __getattr__(self, name):
+        found = getattr(self._value, name)
+        if name in _OTHER_READS:
+            return found
+        if self._parts is not None:
+            return getattr(self._fill(), name)
+        return _refuse_change if name in _OTHER_CHANGES else getattr(self._plain(), name)
+
+    def __contains__(self, member):
+        return member in self._value
+
+    def __len__(self):
+        return len(self._value)
+
+    def __iter__(self):
+        return iter(self._value if self._parts is not None else self._plain())
+
+
+class LazyLongList(LazyValue):
+    __slots__ = ()
+
+    @property
+    def __class__(self):
+        return list
+
+    def _plain(self):
+        return list(self)
+
+    def __getattr__(self, name):
+        if name in ("count", "index") and not self._parts:  # no part can have changed
+            return getattr(self._value, name)
+        if self._parts is None and name in _OTHER_CHANGES:
+            return _refuse_change
+        getattr(list, name)  # raises AttributeError before anything is copied
+        return getattr(self._plain() if self._parts is None else self._fill(), name)
+
+    def __contains__(self, element):
+        return element in (self._fill() if self._parts else self._value)
+
+    def __getitem__(self, index):
+        found = self._value[index]
+        if self._is_filled:
+            return found
+        if type(index) is slice:
+            return list(_parts_in(self._parts, found))
+        return part_of(self._parts, found)
+
+    def _in_order(self, order):
+        if self._is_filled:
+            return order(self._value)
+        stored = self._value if self._parts is not None else list_of(self._value)
+        return _parts_in(self._parts, order(stored))
+
+    def __iter__(self):
+        return self._in_order(iter)
+
+    def __reversed__(self):
+        return self._in_order(reversed)
+
+
+def _filling(name):
+    """A method that changes a lazy copy."""
+
+    def change(self, *args, **kwargs):
+        if self._parts is None and isinstance(self, (LazyDict, LazyList, LazyValue)):
+            _refuse_change()
+        filled = self._fill() if type(self) not in (FilledDict, FilledList) else self
+        return getattr(filled, name)(*args, **kwargs)
+
+    return PyInstanceMethod_New(change)
+
+
+def _on_plain(function, bint is_reflected=False):
+    """An operator that a lazy copy leaves to a plain one."""
+
+    def operate(self, *others):
+        plain = [one._plain() if is_program_copy(one) else one for one in (self, *others)]
+        return function(*(reversed(plain) if is_reflected else plain))
+
+    return PyInstanceMethod_New(operate)
+
+
+cdef add_methods():
+    for name in _DICT_CHANGES:
+        setattr(ReadOnlyDict, name, _refuse_change)
+        setattr(LazyDict, name, _filling(name))
+    for name in _LIST_CHANGES:
+        setattr(ReadOnlyList, name, _refuse_change)
+        setattr(LazyList, name, _filling(name))
+    for name in _OTHER_CHANGES:
+        if name.startswith("__"):
+            setattr(LazyValue, name, _filling(name))
+
+    for kind, operators in (
+        (LazyDict, ["or"]), (LazyList, ["add", "mul"]),
+        (LazyValue, ["add", "mul", "or", "and", "sub", "xor"]),
+    ):
+        kind.__repr__ = _on_plain(repr)
+        for name in ("eq", "ne", "lt", "le", "gt", "ge", *operators):
+            setattr(kind, f"__{name}__", _on_plain(getattr(operator, f"__{name}__")))
+        for name in operators:
+            setattr(kind, f"__r{name}__", _on_plain(getattr(operator, f"__{name}__"), True))
+    # These compare the parts, which a read handler may have changed.
+    LazyList.__contains__ = _searching("__contains__")
+    LazyList.count, LazyList.index = _searching("count"), _searching("index")
+
+
+def _searching(name):
+    def search(self, *args):
+        return getattr(list, name)(self._plain() if self._parts else self, *args)
+
+    return PyInstanceMethod_New(search)
+
+
+add_methods()
