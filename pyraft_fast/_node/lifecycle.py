@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.data_view import DataView
+from pyraft_fast._commands.sources.determinism import refusal_of
 from pyraft_fast._commands.sources.lazy_imports import load_lazy_imports
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._config.address import parse_address
@@ -277,6 +278,8 @@ class Lifecycle(DataView):
         Only a dedicated process passes an `assignment`, which holds the lock of the node's folder.
         """
         self._load_lazy_imports()
+        if self.engine.uses_folder:  # the tools that replay a log must get at any program's data
+            self._check_handlers()
         is_shared = self.is_shared or self.settings.dedicated or assignment is not None
         run = self._this_run = _Run(self._this_run.modules, is_requested=True)
         if is_shared and self.engine.uses_folder:
@@ -318,6 +321,12 @@ class Lifecycle(DataView):
         for lineage in self.machines.versions.lineages.values():
             for release in lineage.releases.values():
                 load_lazy_imports(release.program_code())
+
+    def _check_handlers(self) -> None:
+        """Raise StartError if a write handler would not do the same on every node."""
+        specs = [spec for worker in self.worker_map.values() for spec in worker.table.own_specs()]
+        if refusal := refusal_of(specs):
+            raise StartError(refusal)
 
     def _write_first_snapshot(self) -> None:
         """Store a new cluster's backup or initial values, if it has any. Raises StartError."""

@@ -17,7 +17,6 @@ from tests.unit.commands.random_commands import FAMILIES, Dealer
 HANDLERS = ("stamp", "pick", "first")  # each gives a different result on every node
 PROGRAM = """
 import os
-import random
 import time
 
 from pyraft_fast import raft
@@ -27,12 +26,12 @@ monitor.HALT_SECONDS = 1.5  # naming the handler takes an answer from another no
 
 
 def do_stamp(node, words):
-    node.data[words[1]] = time.time_ns()
+    node.data[words[1]] = time.monotonic_ns()
     return True
 
 
 def do_pick(node, words):
-    node.data.setdefault("picked", []).append(random.random())
+    node.data.setdefault("picked", []).append(os.getpid())
     return True
 
 
@@ -49,7 +48,7 @@ def do_version(node, words):
 def do_sound(node, words):
     drawn = {"now": node.now(), "dice": node.random.random()}
     node.data["sound"] = drawn
-    return [node.nid, time.time()]  # an answer may differ; data may not
+    return [node.nid, time.monotonic()]  # an answer may differ; data may not
 
 
 node = raft.make_default_node()

@@ -23,6 +23,12 @@ it might use. That is a *guess*, and the user gets a warning that names it.
     spelling.py       turns a syntax tree into the words that are checksummed
     lazy_imports.py   uses the same search to load the lazy imports that commands need
 
+A second, narrower search finds the code that surely runs, so that a program can be refused for it:
+
+    calls.py          follows the calls from any function
+    flow.py           says whether a value in that code can reach the data or the answer
+    determinism.py    the mistakes of write handlers, such as `time.time()`
+
 In this package, a variable called `node` is a node of a syntax tree, and a `Place` is such a node
 with its module. Only names such as `is_node`, `makes_node` and `node_members` mean a `RaftNode`. A
 *binding* gives a variable its value, and a *use* is an expression that refers to it.

@@ -64,6 +64,15 @@ def names_for(handler: Callable[..., object]) -> Names:
     return names_of(package(getattr(underlying, "__module__", None)))
 
 
+def code_of(names: Names, handler: object) -> tuple[tuple[Place, ...], tuple[Place, ...]]:
+    """The syntax trees of a handler's functions, and of the classes of the objects that it has."""
+    layers = _layers(handler)
+    functions = [_definitions(names, layer) for layer in layers if type(layer) is FunctionType]
+    # Of several lambdas on one line, we cannot tell which is the handler.
+    known = tuple(places[0] for places in functions if len(places) == 1)
+    return known, tuple(place for layer in layers for place in _classes(names, layer))
+
+
 def globals_used_by(names: Names, code: Iterable[object]) -> set[tuple[str, str]]:
     """The global names that these functions and classes may use, each with its module."""
     layers = [layer for part in code for layer in _layers(part)]

@@ -32,6 +32,7 @@ from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
 from pyraft_fast._commands.signed_names import split_name
+from pyraft_fast._commands.sources.determinism import refusal_of
 from pyraft_fast._commands.spec import (
     LOCAL,
     SPECS,
@@ -218,6 +219,10 @@ class DispatchTable:
         ):
             function = self.router.commands[spec.name]
             spec = replace(spec, function=function, kind=LOCAL, source=Source.BUILT_IN)
+
+        # The start has not seen a handler that was added later.
+        if refusal := refusal_of([spec]):
+            return self._refusing(spec.name, CommandError(refusal.replace("\n", " ")))
 
         # All nodes must be able to run a write, so the cluster may still use an earlier version.
         if spec.logged:

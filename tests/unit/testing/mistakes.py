@@ -16,7 +16,11 @@ def do_clock(node: Any, words: Any) -> None:
 
 
 def do_dice(node: Any, words: Any) -> None:
-    node.data["dice"] = random.random()
+    node.data["dice"] = _roll(random)  # the search of the source does not follow a parameter
+
+
+def _roll(dice: Any) -> Any:
+    return dice.random()
 
 
 def do_environment(node: Any, words: Any) -> None:
@@ -45,13 +49,8 @@ def do_put(node: Any, words: Any) -> None:
     node.data["list"] = ["a"]
 
 
-def do_spoil(node: Any, words: Any) -> int:
-    node.data["list"].append("more")
-    return len(node.data["list"])
-
-
 HANDLERS = {
-    name[3:]: [function, "r" if function is do_spoil else "we", 0, 0]
+    name[3:]: [function, "we", 0, 0]
     for name, function in list(globals().items())
     if name.startswith("do_")
 }

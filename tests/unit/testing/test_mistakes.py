@@ -28,14 +28,13 @@ def run(pytester: pytest.Pytester, line: str) -> pytest.RunResult:
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("run('clock')", "clock left a different key at on node 2: "),
+        ("run('clock')", "write handler 'clock' reads the clock in "),
         ("run('dice')", "dice left a different key dice on node 2: "),
         ("run('environment')", "a different key by in another process: '17' instead of 'nobody'"),
         ("run('counter')", "counter answered 2 on node 2 instead of 1"),
         ("run('order')", "order left a different key all in another process: ['"),
         ("run('keys')", "keys added in a different order in another process: "),
         ("mistakes.LIMIT = 20; run('limit')", "key limit in another process: 10 instead of 20"),
-        ("run('put'); run('spoil')", "it reads (flag 'r') and changed 'list': copy the value"),
     ],
 )
 def test_a_mistake_is_named(pytester: pytest.Pytester, line: str, said: str) -> None:

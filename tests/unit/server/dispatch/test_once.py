@@ -1,6 +1,5 @@
 """RAFT.ONCE: a repeated write gets its original reply, and a late one is refused."""
 
-import itertools
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -235,7 +234,7 @@ def test_sessions_and_their_stored_replies_are_bounded(
 
 def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -> None:
     """The replies may differ, since handlers can return whatever they like."""
-    log, answers = FakeLog(), itertools.count()
+    log, answers = FakeLog(), iter(range(1000))
 
     def start(folder: str) -> Any:
         return running(tmp_path / folder, log, digests="all")

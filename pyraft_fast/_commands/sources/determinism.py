@@ -1,0 +1,230 @@
+"""Finds the usual reasons why a write handler would not do the same on every node.
+
+`calls` gives the code that the handler runs, and `flow` says whether a value in it matters. This is
+no proof of the opposite: `_server.digests` notices the handlers that differ in other ways.
+"""
+
+import ast
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from pyraft_fast._commands.sources.calls import CALLABLES, Reached
+from pyraft_fast._commands.sources.flow import Flow
+from pyraft_fast._commands.sources.handlers import code_of, names_for
+from pyraft_fast._commands.sources.modules import Place, SourceModule
+from pyraft_fast._commands.sources.names import Names
+from pyraft_fast._commands.spec import CommandSpec, Source, declared
+
+SHOWN_MAX: Final = 10  # mistakes in one message
+CODE_CHARS_MAX: Final = 60
+
+
+class Mistake(NamedTuple):
+    """The two parts of a refusal that stand around the place and the code."""
+
+    what: str
+    remedy: str
+
+
+CLOCK: Final = Mistake(
+    "reads the clock", "Write node.now(), or datetime.fromtimestamp(node.now(), UTC) for a date"
+)
+RANDOM: Final = Mistake(
+    "draws a random value",
+    "Draw from node.random, as in node.random.choice(items). That is predictable, so let the "
+    "caller pass a secret as an argument",
+)
+ID: Final = Mistake(
+    "makes a random id",
+    "Write uuid.UUID(int=node.random.getrandbits(128), version=4). If nobody may guess the id, let "
+    "the caller pass it as an argument",
+)
+SECRET: Final = Mistake(
+    "makes a secret",
+    "Let the caller make it and pass it as an argument, since node.random is predictable",
+)
+VARIABLE: Final = Mistake(
+    "changes a variable that a restart resets",
+    "Keep the value in node.data, or use functools.cache for one that is only computed once",
+)
+
+# The functions of libraries that are a mistake
+FUNCTIONS: Final = {
+    **dict.fromkeys(
+        (
+            "time.time", "time.time_ns", "datetime.datetime.now", "datetime.datetime.utcnow",
+            "datetime.datetime.today", "datetime.date.today", "django.utils.timezone.now",
+            "arrow.now", "arrow.utcnow", "pendulum.now", "pendulum.today",
+        ),
+        CLOCK,
+    ),
+    **dict.fromkeys(("uuid.uuid1", "uuid.uuid4", "uuid.uuid6", "uuid.uuid7"), ID),
+    **dict.fromkeys(("os.urandom", "os.getrandom", "random.SystemRandom"), SECRET),
+}  # fmt: skip
+# These are one only if they get no more than so many arguments: no time, or no seed.
+WITHOUT_ARGUMENT: Final = {
+    **dict.fromkeys(("time.asctime", "time.ctime", "time.gmtime", "time.localtime"), (CLOCK, 0)),
+    "time.strftime": (CLOCK, 1),
+    "uuid.uuid8": (ID, 2),
+}
+GENERATORS: Final = ("random.Random", "numpy.random.default_rng", "numpy.random.RandomState")
+CHANGING_DRAWS: Final = ("seed", "shuffle")  # they matter although they return nothing
+
+
+def refusal_of(specs: list[CommandSpec]) -> str:
+    """Why these commands must not be served, or "" if they may.
+
+    Only a handler's newest version is examined. Stored entries may need the earlier ones.
+    """
+    lines = [
+        f"write handler {spec.name!r} {text}"
+        for spec in specs
+        if spec.logged and spec.source is Source.HANDLER
+        for text in mistakes_in(declared(spec.function).adapts or spec.function)
+    ]
+    if not lines:
+        return ""
+    return "\n".join(
+        [
+            *lines[:SHOWN_MAX],
+            "A write handler runs on every node and again after a restart, so it must always do "
+            "the same. If the old code has stored data, keep it as an earlier version of the "
+            "corrected handler: @raft.version(2, earlier={1: old_function})",
+        ]
+    )
+
+
+def mistakes_in(handler: Callable[..., object]) -> tuple[str, ...]:
+    """Describe each mistake of a write handler, with its file, its line and the remedy."""
+    names = names_for(handler).full
+    return _mistakes(names, *code_of(names, handler))
+
+
+@lru_cache(maxsize=256)
+def _mistakes(
+    names: Names, functions: tuple[Place, ...], owners: tuple[Place, ...]
+) -> tuple[str, ...]:
+    search = _Search(names, Reached(names, functions, owners))
+    texts = (
+        f"{mistake.what} in {module.path}, line {getattr(node, 'lineno', 0)}: "
+        f"{ast.unparse(node)[:CODE_CHARS_MAX]}. {mistake.remedy}."
+        for mistake, (module, node) in search.mistakes()
+    )
+    return tuple(dict.fromkeys(texts))
+
+
+class _Search:
+    def __init__(self, names: Names, reached: Reached) -> None:
+        self._names = names
+        self._reached = reached
+        self._flow = Flow(names, reached)
+
+    def mistakes(self) -> Iterator[tuple[Mistake, Place]]:
+        for module, node in self._reached.nodes:
+            if self._assigns_lasting_variable(module, node):
+                yield VARIABLE, (module, module.statement(node))
+            elif isinstance(node, ast.Call):
+                for mistake, place in self._draws(module, node):
+                    name = getattr(node.func, "attr", getattr(node.func, "id", ""))
+                    matters = name in CHANGING_DRAWS or self._flow.matters(module, node)
+                    if matters and not self._flow.is_unused_default(module, node):
+                        yield mistake, place
+
+    def _assigns_lasting_variable(self, module: SourceModule, node: ast.AST) -> bool:
+        """Whether this assigns to a global, or to a variable of the handler's factory."""
+        if not isinstance(getattr(node, "ctx", None), (ast.Store, ast.Del)):
+            return False
+        if isinstance(node, ast.Attribute):  # `settings.rate = 3`
+            holders = self._names.resolve(module, node.value)
+            return any(isinstance(holder, SourceModule) for holder in holders)
+        if not isinstance(node, ast.Name):
+            return False
+        scope = next(module.scopes(node))
+        is_shared = any(
+            isinstance(other, (ast.Global, ast.Nonlocal))
+            and node.id in other.names
+            and next(module.scopes(other)) is scope
+            for other in ast.walk(scope)
+        )
+        return is_shared and module.variable(node).scope not in self._reached.functions
+
+    def _draws(self, module: SourceModule, call: ast.Call) -> Iterator[tuple[Mistake, Place]]:
+        """The values that a call takes from the clock or from chance, and where it says so."""
+        for meaning in self._reached.meanings(module, call.func):
+            if not isinstance(meaning, str):
+                yield from self._generated_defaults(meaning, call)
+        for mistake in _mistakes_of_call(self._reached, module, call):
+            yield mistake, (module, call)
+        match call:
+            case ast.Call(ast.Name("next"), [counter]):
+                if self._lasting_object(module, counter) == "itertools.count":
+                    yield VARIABLE, (module, call)
+            case ast.Call(ast.Attribute(generator)):
+                kind = self._lasting_object(module, generator)
+                if kind in ("random.SystemRandom", "secrets.SystemRandom"):
+                    yield SECRET, (module, call)
+                elif kind in GENERATORS and not self._is_seeded_anew(generator):
+                    yield RANDOM, (module, call)
+
+    def _lasting_object(self, module: SourceModule, node: ast.AST) -> str:
+        """The library's class of an object that is made before the handler runs, or ""."""
+        for holder, value in self._reached.values(module, node):
+            is_lasting = next(holder.scopes(value)) not in self._reached.functions
+            if is_lasting and isinstance(value, ast.Call):
+                meanings = self._reached.meanings(holder, value.func)
+                return next((one for one in meanings if isinstance(one, str)), "")
+        return ""
+
+    def _is_seeded_anew(self, generator: ast.AST) -> bool:
+        seed = f"{ast.unparse(generator)}.seed"
+        calls = (node for _, node in self._reached.nodes if isinstance(node, ast.Call))
+        return any(call.args and ast.unparse(call.func) == seed for call in calls)
+
+    def _generated_defaults(self, kind: Place, call: ast.Call) -> Iterator[tuple[Mistake, Place]]:
+        """The fields such as `id: UUID = field(default_factory=uuid4)` that a call leaves out."""
+        module, definition = kind
+        given = {keyword.arg for keyword in call.keywords}
+        is_spread = None in given or any(isinstance(one, ast.Starred) for one in call.args)
+        if is_spread or not isinstance(definition, ast.ClassDef):
+            return
+        fields = [member for member in definition.body if isinstance(member, ast.AnnAssign)]
+        for field in fields[len(call.args) :]:
+            if ast.unparse(field.target) in given:
+                continue
+            for keyword in getattr(field.value, "keywords", ()):
+                if keyword.arg in ("default_factory", "factory"):
+                    for mistake in self._mistakes_of_factory(module, keyword.value):
+                        yield mistake, (module, field)
+
+    def _mistakes_of_factory(self, module: SourceModule, factory: ast.AST) -> Iterator[Mistake]:
+        for meaning in self._reached.meanings(module, factory):
+            if isinstance(meaning, str):
+                yield from filter(None, [_mistake_of(meaning, 0)])
+            elif isinstance(meaning[1], CALLABLES):
+                reached = Reached(self._names, [meaning], [])
+                flow = Flow(self._names, reached)
+                for holder, call in reached.nodes:
+                    if isinstance(call, ast.Call) and flow.matters(holder, call):
+                        yield from _mistakes_of_call(reached, holder, call)
+
+
+def _mistakes_of_call(reached: Reached, module: SourceModule, call: ast.Call) -> Iterator[Mistake]:
+    count = len(call.args) + len(call.keywords)
+    for meaning in reached.meanings(module, call.func):
+        if isinstance(meaning, str) and (mistake := _mistake_of(meaning, count)):
+            yield mistake
+
+
+def _mistake_of(function: str, argument_count: int) -> Mistake | None:
+    """What is wrong with calling a library's function, if anything."""
+    module, _, name = function.rpartition(".")
+    if function in WITHOUT_ARGUMENT:
+        mistake, count_max = WITHOUT_ARGUMENT[function]
+        return mistake if argument_count <= count_max else None
+    if function in FUNCTIONS:
+        return FUNCTIONS[function]
+    if module in ("random", "numpy.random"):
+        is_generator = function in GENERATORS or name[0].isupper()
+        return None if is_generator and argument_count else RANDOM
+    return SECRET if module == "secrets" and name != "compare_digest" else None

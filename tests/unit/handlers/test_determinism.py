@@ -1,0 +1,248 @@
+"""A write handler is refused for the usual mistakes, and for nothing that only resembles them."""
+
+import importlib
+import sys
+from textwrap import indent
+
+import pytest
+
+from pyraft_fast._commands.sources.determinism import mistakes_in
+from pyraft_fast.errors import RaftException
+from pyraft_fast.testing import Cluster
+
+PROGRAM = """
+import bisect, functools, heapq, itertools, logging, os, random, secrets, sys, time, uuid
+import datetime as dates
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime
+from random import choice, shuffle
+from time import perf_counter
+from uuid import UUID, uuid4
+import {helpers} as helpers
+
+log = logging.getLogger(__name__)
+now = time.time
+count = 0
+IDS = itertools.count()
+SHARED = random.Random(7)
+SYSTEM = random.SystemRandom()
+STATISTICS, TIMES = {{}}, []
+
+def stamp():
+    return time.strftime("%H:%M")
+
+def say(text, at):
+    print(at, text)
+
+def keep(node, value):
+    node.data["k"] = value
+
+def due(seconds, now=None):
+    if now is None:
+        now = time.time()
+    return now + seconds
+
+@functools.cache
+def table():
+    return [1, 2]
+
+@dataclass
+class Order:
+    item: str
+    id: UUID = field(default_factory=uuid4)
+    made: datetime = field(default_factory=lambda: datetime.now(UTC))
+
+class Timer:
+    def __init__(self):
+        self.began = time.time()
+    def report(self):
+        log.info("took %f", time.time() - self.began)
+    def get(self):
+        return time.time()
+    @property
+    def age(self):
+        return time.time() - self.began
+
+class Meter:
+    def __init__(self):
+        self.times = []
+    def note(self):
+        self.times.append(time.time())
+        self.last = time.time()
+    def info(self, text):
+        global count
+        count += 1
+    def is_idle(self):
+        if time.time() - self.last > 60:
+            self.times.clear()
+
+METER = Meter()
+
+class Clock:
+    def read(self):
+        return self.source()
+    def source(self):
+        return time.time()
+
+class FixedClock(Clock):
+    def source(self):
+        return 7
+
+CLOCK = Clock()
+FIXED = FixedClock()
+STEPS = {{"stamp": stamp}}
+
+def timed(function):
+    @functools.wraps(function)
+    def run(node, words):
+        began = time.time()
+        try:
+            return function(node, words)
+        finally:
+            log.debug("%s took %f", words[0], time.time() - began)
+    return run
+
+@timed
+def handler(node, words):
+{body}
+"""
+HELPERS = """
+import secrets
+rate = 1
+def token():
+    return secrets.token_hex()
+def double(number):
+    return 2 * number
+"""
+CLOCK, RANDOM, ID = "reads the clock", "draws a random value", "makes a random id"
+SECRET, VARIABLE = "makes a secret", "changes a variable"
+REFUSED = {
+    "node.data['k'] = time.time()": CLOCK,
+    "return now()": CLOCK,
+    "node.call('set', 'k', datetime.now(UTC).isoformat())": CLOCK,
+    "node.data['k'] = str(dates.date.today())": CLOCK,
+    "node.set_ttl('k', time.time() + 60)": CLOCK,
+    "at = time.time()\nlog.info(at)\nnode.data['k'] = [int(at)]": CLOCK,
+    "if time.time() > 5:\n    del node.data['k']": CLOCK,
+    "if (at := time.time()) > 5:\n    print(at)\nreturn at": CLOCK,
+    "node.data['k'] = stamp()": CLOCK,
+    "node.data['k'] = STEPS[words[1]]()": CLOCK,
+    "keep(node, time.time_ns())": CLOCK,
+    "node.data['k'] = due(5)": CLOCK,
+    "node.data['k'] = CLOCK.read()": CLOCK,
+    "timer = Timer()\nreturn timer.age": CLOCK,
+    "jobs = node.data['k']\njobs.append(time.time())": CLOCK,
+    "heapq.heappush(node.data['k'], [time.time(), 1])": CLOCK,
+    "log.info(node.call('set', 'k', time.time()))": CLOCK,
+    "STATISTICS['at'] = time.time()\nreturn STATISTICS['at']": CLOCK,
+    "TIMES.append(time.time())\nnode.data['k'] = TIMES[-1]": CLOCK,
+    "METER.note()\nnode.data['k'] = METER.times": CLOCK,
+    "node.data['k'].append(time.time())": CLOCK,
+    "order = {}\norder['at'] = time.time()\nnode.data['k'] = order": CLOCK,
+    "return vars(Order('pen', UUID(int=1)))": CLOCK,
+    "from time import time as clock\nreturn clock()": CLOCK,
+    "return random.randint(1, 6)": RANDOM,
+    "return choice(words)": RANDOM,
+    "shuffle(node.data['k'])": RANDOM,
+    "return sorted(words, key=lambda word: random.random())": RANDOM,
+    "return random.Random().random()": RANDOM,
+    "return SHARED.random()": RANDOM,
+    "node.call('hset', 'orders', uuid.uuid4().hex, 'pen')": ID,
+    "return [str(uuid4()) for _ in words]": ID,
+    "return vars(Order('pen', made=None))": ID,
+    "node.data['k'] = helpers.token()": SECRET,
+    "return os.urandom(8)": SECRET,
+    "return SYSTEM.random()": SECRET,
+    "global count\ncount += 1": VARIABLE,
+    "helpers.rate = 2": VARIABLE,
+    "node.data[str(next(IDS))] = 1": VARIABLE,
+}
+ALLOWED = [
+    "log.info('at %s', datetime.now())",
+    "print(f'{time.time():.0f}', words, file=sys.stderr)",
+    "node.log_info(f'{stamp()} {uuid4()}')",
+    "sys.stderr.write(stamp())",
+    "say('hello', time.time())",
+    "began = perf_counter()\nnode.data['k'] = 1\nTIMES.append(perf_counter() - began)",
+    "began = time.time()\nif time.time() - began > 1:\n    log.warning('slow')",
+    "if random.random() < 0.01:\n    log.debug('a sample')",
+    "timer = Clock()\nreturn node.data.get('read')",
+    "STATISTICS['at'] = time.time()",
+    "TIMES.append(time.time())",
+    "METER.note()\nMETER.info(time.time())",
+    "began = time.time()\nif time.time() - began > 1:\n    STATISTICS['slow'] += 1",
+    "node.last_write = time.time()",
+    "timer = Timer()\nnode.data['k'] = 1\ntimer.report()",
+    "node.data['k'] = UUID(int=node.random.getrandbits(128), version=4)",
+    "return uuid.uuid5(uuid.NAMESPACE_URL, words[1])",
+    "return random.Random(words[1]).random()",
+    "generator = random.Random(7)\ngenerator.shuffle(words)\nreturn generator.choice(words)",
+    "SHARED.seed(words[1])\nreturn SHARED.random()",
+    "random = node.random\nreturn random.random()",
+    "time = node.now()\nreturn time",
+    "return datetime.fromtimestamp(node.now(), UTC), date.fromisoformat(words[1])",
+    "return time.strftime('%H', time.gmtime(node.now()))",
+    "return secrets.compare_digest(words[1], node.data['k'])",
+    "node.data['k'] = due(5, node.now()), due(6, now=node.now())",
+    "node.data['k'] = FIXED.read()",
+    "return vars(Order('pen', UUID(int=1), made=None))",
+    "return helpers.double(helpers.rate), table()",
+    "global count\nreturn count",
+    "count = 1\ndef add():\n    nonlocal count\n    count += 1\nadd()\nreturn count",
+    "def later():\n    return time.time()\nnode.later = later",
+]
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    """A function that imports the program with this body of its handler, and returns that."""
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def load(body):
+        (tmp_path / "shop_helpers.py").write_text(HELPERS)
+        text = PROGRAM.format(helpers="shop_helpers", body=indent(body, "    "))
+        (tmp_path / "shop_handlers.py").write_text(text)
+        importlib.invalidate_caches()
+        return importlib.import_module("shop_handlers").handler
+
+    yield load
+    del sys.modules["shop_handlers"], sys.modules["shop_helpers"]
+
+
+@pytest.mark.parametrize(("body", "what"), REFUSED.items())
+def test_a_mistake_is_found(load, body, what):
+    found = mistakes_in(load(body))
+    assert found
+    assert all(text.startswith(what) for text in found), found
+
+
+@pytest.mark.parametrize("body", ALLOWED)
+def test_code_that_resembles_a_mistake_is_allowed(load, body):
+    assert mistakes_in(load(body)) == ()
+
+
+def test_a_mistake_names_the_file_and_line_of_the_helper_that_makes_it(load, tmp_path):
+    (found,) = mistakes_in(load("return helpers.token()"))
+    assert found.startswith(
+        f"makes a secret in {tmp_path}/shop_helpers.py, line 5: secrets.token_hex(). Let the caller"
+    )
+
+
+def test_a_variable_of_the_function_that_made_the_handler_counts_as_a_global():
+    count = 0
+
+    def handler(node, words):
+        nonlocal count
+        count += 1
+        return count
+
+    assert "count += 1" in mistakes_in(handler)[0]
+
+
+def test_only_writes_are_refused_also_if_they_are_added_later(load):
+    handler = load("return time.time()")
+    with Cluster(handlers={"clock": [handler, "r", 0, 0]}) as cluster:
+        assert cluster.send("clock") > 0
+        cluster.handlers["stamp"] = [handler, "we", 0, 0]
+        with pytest.raises(RaftException, match=r"'stamp' reads the clock in .* Write node\.now"):
+            cluster.send("stamp")
