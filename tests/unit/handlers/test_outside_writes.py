@@ -215,6 +215,19 @@ def test_expired_keys_and_fields_are_hidden(run):
     assert len(data) == 4
 
 
+@pytest.mark.parametrize(("level", "keys"), [(11, ["gone"]), (12, [])])
+def test_a_machines_write_finds_expired_keys_only_in_old_entries(level, keys):
+    node = new_node()
+    node.store.agree(Agreement(level))
+    node.ask("set", "gone", "1", "px", "50")
+    node.store.begin_read(node.store.now_ms + 1000)
+    node.store.tracker.begin_machine_write(copied)
+    try:
+        assert ([*node.data], "gone" in node.data) == (keys, bool(keys))
+    finally:
+        node.store.tracker.end_machine_write()
+
+
 @NOT_COMPARED
 def test_a_read_handler_cannot_change_the_context_of_writes_or_later_reads():
     user = ContextVar("user", default="nobody")
