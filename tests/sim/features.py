@@ -21,7 +21,6 @@ FAULTS: Final = {
     "failed system call": 12,
     "copied disks": 12,
     "reused address": 12,
-    "first node emptied": 12,
 }
 SETTINGS: Final = ("priorities", "old level", "one node", "low thresholds", "old counters")
 FEATURES: Final = (*CLIENTS, *FAULTS, *SETTINGS)
@@ -29,13 +28,7 @@ ONE_NODE_SHARE: Final = 0.1
 # Pairs that no run has.
 EXCLUSIVE: Final = {
     frozenset(("one node", other))
-    for other in (
-        "another program",
-        "copied disks",
-        "first node emptied",
-        "nodes differ",
-        "priorities",
-    )
+    for other in ("another program", "copied disks", "nodes differ", "priorities")
 }
 
 

@@ -509,16 +509,6 @@ class Nemesis:
         self.operator.empty(machine)
         return True
 
-    def _first_node_emptied(self) -> bool:
-        """A node without `-e` loses its disk, and has to learn of the cluster from its callers."""
-        machine = self.random.choice(self.operator.machines())
-        if not self.operator.may_forget(machine):
-            return False
-        if machine.is_up:
-            machine.kill()
-        self.operator.empty(machine, has_list=False)
-        return True
-
     def _older_files(self) -> bool:
         machine = self.random.choice(self.operator.machines())
         if not self.operator.may_forget(machine) or not self.operator.is_remembered(machine):

@@ -102,15 +102,18 @@ class Operator:
         self.simulation.checks.put_back(incarnation)
         machine.start()
 
-    def empty(self, machine: Machine, has_list: bool = True) -> None:
-        """Empty a node's folder and restart it."""
+    def empty(self, machine: Machine) -> None:
+        """Empty a node's folder and restart it, half the time without `-e`, like a first node."""
         machine.log_event("its folder is emptied")
         self.forgetful = machine
         machine.is_rotten = machine.is_of_the_past = False
         machine.overwrites = True
         machine.disk.wipe()
-        machine.ensemble = self.listing(machine) if has_list else []
-        machine.has_lost_list = not has_list
+        machine.ensemble = self.listing(machine)
+        machine.has_lost_list = bool(machine.ensemble) and machine.starts % 2 == 1
+        if machine.has_lost_list:
+            self.simulation.count("emptied without a list")
+            machine.ensemble = []
         machine.start()
 
     def give_list(self, machine: Machine) -> None:
