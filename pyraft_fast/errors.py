@@ -158,7 +158,7 @@ class BusyGroup(CommandError):
 
 
 class HandlerError(RaftException):
-    """A command raised an exception. A machine's write is undone, but a handler's changes stay.
+    """A command raised an exception. Its changes are undone.
 
     The caller's error is also an instance of that exception's class; see `with_class_of_cause`.
 

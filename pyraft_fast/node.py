@@ -45,7 +45,7 @@ from pyraft_fast._server.process.restore import import_if_free, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast._store.codes import DATABASE, KEYLESS
-from pyraft_fast._store.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
+from pyraft_fast._store.mistakes import BYTES_AS_REPR, TUPLE_ARGUMENT, InnerWrite
 from pyraft_fast._store.targets import table_offset_of
 from pyraft_fast.errors import (
     ConfigError,
@@ -414,7 +414,7 @@ class RaftNode(NodeContextManager):
 
         Returns its value or raises its error. With `async_run`, returns a Future instead.
         """
-        self._warn_of_types(cmd, worker_offset)
+        self._check_types(cmd, worker_offset)
         future = self.engine.calls.submit(cmd, worker_offset, not async_run)
         return future if async_run else future.get(REQUEST_SECONDS)
 
@@ -422,12 +422,13 @@ class RaftNode(NodeContextManager):
         """Run a command and wait for its value.
 
         An error is returned as a falsy value, or raised if `strict` is set. Unlike `call`, this
-        keeps the types of its arguments, so pass keys, fields and members as `str`.
+        keeps the types of its arguments, so keys, fields and members must be `str`. A write that
+        a handler sends always raises.
         """
         try:
             return self.propose(cmd)
         except RaftException as error:
-            if strict:
+            if strict or (isinstance(error, InnerWrite) and self.engine.calls.in_handler()):
                 raise
             is_about_keys = isinstance(error, CrossSlot) or (
                 isinstance(error, NoPerm) and self.command_gate.scope is not None
@@ -439,11 +440,11 @@ class RaftNode(NodeContextManager):
 
     def request_async(self, *cmd: Any) -> Future:
         """Run a command; the Future can be waited for, awaited, or given a callback."""
-        self._warn_of_types(cmd, 0)
+        self._check_types(cmd, 0)
         return self.engine.calls.submit(cmd)
 
-    def _warn_of_types(self, words: Any, target: int) -> None:
-        """Warn of numbers as names, of bytes as text, and of tuples, which the log makes lists."""
+    def _check_types(self, words: Any, target: int) -> None:
+        """Refuse numbers as names, bytes as text, and tuples, which the log makes lists."""
         if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
             return
         worker = self.worker_map.get(table_offset_of(target))
@@ -457,10 +458,10 @@ class RaftNode(NodeContextManager):
         if check is not None and check.function is spec.function:
             check.check(self, words)
             if name in TEXT_COMMANDS and bytes in map(type, words):
-                self.store.databases.warnings.warn(None, BYTES_AS_REPR, name)
+                self.store.databases.warnings.refuse(None, TypeError, BYTES_AS_REPR, name)
         if spec.logged and tuple in map(type, words):
             position = [*map(type, words)].index(tuple)
-            self.store.databases.warnings.warn(name, TUPLE_ARGUMENT, position)
+            self.store.databases.warnings.refuse(name, TypeError, TUPLE_ARGUMENT, position)
 
     def request_change(self, op: str, nid: str, addr: str = "") -> Future:
         """Change the membership: op is add, observe, remove, promote, demote or address."""

@@ -141,6 +141,8 @@ cdef class DeadlineTable:
         cdef uint32_t hashed = hash_of(<PyObject*> key)
         cdef int overflow = 0
         cdef int64_t bounded = PyLong_AsLongLongAndOverflow(deadline, &overflow)
+        if self.replaced is not None:
+            self.replaced.setdefault(key, self.lookup(<PyObject*> key))
         if overflow or bounded < -INT64_MAX:
             bounded = INT64_MAX if overflow > 0 else -INT64_MAX
             self.oversized[key] = deadline
@@ -163,6 +165,8 @@ cdef class DeadlineTable:
         cdef Entry* entry = &arrays.entries[number]
         cdef Numbers* heap = heap_of(arrays, entry)
         key = <object> entry.key
+        if self.replaced is not None:
+            self.replaced.setdefault(key, self.deadline_at(number))
         remove_from_heap(arrays, number)
         remove_from_bucket(arrays, number)
         Py_XDECREF(entry.key)

@@ -247,14 +247,15 @@ cdef class TextReplies:
     """A built-in command's function as programs get it: its replies have no raw texts."""
 
     cdef readonly object function
+    cdef object run  # calls it, given the function, its arguments and its keywords
     cdef dict __dict__  # for `functools.update_wrapper`
     cdef object __weakref__
 
-    def __init__(self, function, /):
-        self.function = function
+    def __init__(self, function, run, /):
+        self.function, self.run = function, run
 
     def __call__(self, *args, **kwargs):
-        return decode_raw(self.function(*args, **kwargs))
+        return decode_raw(self.run(self.function, args, kwargs))
 
     def __deepcopy__(self, memo, /):
         return self

@@ -92,6 +92,24 @@ cdef class StreamEntries:
             twin.blocks.append(without_entries(twin.blocks.pop(), 0, 0))
         return twin
 
+    # Undoing
+
+    def mark(self, /):
+        """Return a mark for `rewind`, in constant time. It follows the changes until `unmark`."""
+        last = self.blocks[len(self.blocks) - 1] if self.blocks else ()
+        self.marked = [self.blocks, len(self.blocks), last, len(last), self.size]
+        return self.marked
+
+    def unmark(self, /):
+        self.marked = None
+
+    def rewind(self, list mark not None, /):
+        """Go back to the entries that the stream had at a mark."""
+        self.blocks, block_count, last, last_count, self.size = mark
+        del self.blocks[block_count:]
+        if block_count:
+            self.blocks[block_count - 1] = without_entries(last, last_count, len(last))
+
     # Reads
 
     def first(self, /):
@@ -166,6 +184,7 @@ cdef class StreamEntries:
         if is_lower(split_id(entry_id), id_at(block, at.index)):
             return -1
 
+        leave_marked_blocks(self)
         if block.count == 1:
             del self.blocks[at.block]
         else:
@@ -190,6 +209,7 @@ cdef class StreamEntries:
                 break
             if surplus < block.count:
                 if not whole:
+                    leave_marked_blocks(self)
                     self.blocks[removed_blocks] = without_entries(block, 0, surplus)
                     removed += surplus
                 break
@@ -197,9 +217,17 @@ cdef class StreamEntries:
             removed_blocks += 1
 
         if removed_blocks:
+            leave_marked_blocks(self)
             del self.blocks[:removed_blocks]
         self.size -= removed
         return removed
+
+
+cdef inline int leave_marked_blocks(StreamEntries entries) except -1:
+    """Call this before a block is removed or replaced. A mark's list may only grow."""
+    if entries.marked is not None and entries.marked[0] is entries.blocks:
+        entries.blocks = entries.blocks[:]
+    return 0
 
 
 cdef inline EntryBlock block_at(StreamEntries entries, Py_ssize_t number):

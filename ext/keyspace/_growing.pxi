@@ -32,7 +32,7 @@ layout_holds = dict_growth_check()
 
 
 cdef class GrowingDict(dict):
-    """A dict that grows in steps if its keys are set with `put`.
+    """A dict that grows in steps if its keys are set with `insert`.
 
     The next table refers to keys by position. So call `cancel_growth` before any other change that
     may move keys or reuse a position, such as `popitem`.
@@ -45,7 +45,7 @@ cdef class GrowingDict(dict):
     def __dealloc__(self):
         dict_growth_end(&self.growth)
 
-    cdef inline int put(self, object key, object value) except -1:
+    cdef inline int insert(self, object key, object value) except -1:
         """Set a key. A subclass of str becomes plain, as it does in a snapshot."""
         if type(key) is not str and isinstance(key, str):
             key = str.__str__(key)

@@ -19,7 +19,9 @@ The files
 They are all included here, and share one namespace. Start with `_keyspace_tracker.pxi`.
 
     who may change what      tracker, reading, copies, slots, deadlines
-    checking write handlers  handler, notes, writing, storable, sharing, enums, answers
+    all or nothing           transaction, journal, logs, tracked, heaps
+    checking write handlers  review, notes, storable, enums, answers
+    the same below level 12  handler, writing, sharing
     comparing nodes          digest, changes, outcome, full_check, depth
     the time of a command    moments
     WATCH, blocked clients   listeners
@@ -135,6 +137,7 @@ cdef object _nothing = object()  # stands for "no key" or "no value", since None
 include "_growing.pxi"
 
 cdef class Keyspace(GrowingDict)
+cdef class Journal
 
 include "_keyspace_guard.pxi"
 include "_keyspace_changes.pxi"
@@ -156,6 +159,12 @@ include "_keyspace_sharing.pxi"
 include "_keyspace_answers.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_handler.pxi"
+include "_keyspace_logs.pxi"
+include "_keyspace_tracked.pxi"
+include "_keyspace_heaps.pxi"
+include "_keyspace_review.pxi"
+include "_keyspace_journal.pxi"
+include "_keyspace_transaction.pxi"
 include "_keyspace_enums.pxi"
 include "_keyspace_full_check.pxi"
 include "_keyspace_freeing.pxi"
@@ -181,6 +190,7 @@ cdef class Keyspace(GrowingDict):
 
     cdef KeyTracker tracker
     cdef Deadlines deadlines  # deadlines of its keys, if it has some
+    cdef KeyLog log  # of the open journal, once a key has changed
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
     cdef dict next_tables  # of its large values, by key; see _keyspace_growth.pxi
@@ -211,6 +221,29 @@ cdef class Keyspace(GrowingDict):
         """Remove the deadline of a key that a handler assigns, and note that for a warning."""
         if self.clear_deadline(key):
             self.tracker.notes.note_dropped_expiry(key)
+        return 0
+
+    # Every change of the dict itself is made by these, so that the journal hears of it. Only a
+    # value that takes another form, as when it is packed, goes straight to `insert`.
+
+    @cython.final
+    cdef inline int put(self, object key, object value) except -1:
+        if self.tracker.journal.is_open:
+            self.tracker.journal.keys_of(self).note_assignment(plain_name(key))
+        return self.insert(key, value)
+
+    @cython.final
+    cdef inline int remove(self, object key) except -1:
+        if self.tracker.journal.is_open:
+            self.tracker.journal.keys_of(self).note_removal(key)
+        return PyDict_DelItem(self, key)
+
+    cdef int swap_all(self, Keyspace other) except -1:
+        if self.tracker.journal.is_open:
+            self.tracker.journal.note_swap(self, other)
+        self.swap(other)
+        self.warm, other.warm = other.warm, self.warm
+        self.exposed, other.exposed = other.exposed, self.exposed
         return 0
 
     # Growth
@@ -289,7 +322,7 @@ cdef class Keyspace(GrowingDict):
         # two references: the dict's, and `value`.
         if packed is None or refs_of(found) > 2 or PyDict_GetItemWithError(self, key) != found:
             return 0
-        return self.put(key, packed)
+        return self.insert(key, packed)
 
     def cool_some(self, Py_ssize_t steps, /):
         """Pack up to `steps` surplus collections. Returns whether another call is worthwhile."""
@@ -316,7 +349,7 @@ cdef class Keyspace(GrowingDict):
             key = str.__str__(key)  # a str subclass could make the dict rebuild its table
         if self.exposed:
             self.exposed.discard(key)
-        self.put(key, value)
+        self.insert(key, value)
         self.mark_warm(key)
         return value
 
@@ -391,7 +424,10 @@ cdef class Keyspace(GrowingDict):
     def kind(self, key, /):
         """The type of the value at `key`, or None if there is none. Unpacks and tracks nothing."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        return None if found is NULL or found is <PyObject*> None else type_of(found)
+        if found is NULL or found is <PyObject*> None:
+            return None
+        kind = type_of(found)
+        return _plain_kinds.get(kind, kind) if self.tracker.journal.has_handler else kind
 
     def view(self, key, /):
         """The bytes of the value at `key` if it is exactly a str or bytes, otherwise None."""
@@ -405,6 +441,8 @@ cdef class Keyspace(GrowingDict):
         if not 0 <= offset <= STRING_BYTES_MAX - len(patch):
             raise ValueError("offset is out of range")
         self.tracker.check_change(key)
+        if self.tracker.journal.is_open:
+            self.tracker.journal.keys_of(self).note_patch(key, offset, len(patch))
         if not pack_unshared(self, key):
             return False
         patch_packed(self, key, offset, patch, as_text)
@@ -496,7 +534,11 @@ cdef class Keyspace(GrowingDict):
     def keep(self, key, value, /):
         """Set a key without checking the value, and keep its deadline."""
         self.tracker.check_change(key)
-        if self.tracker.in_write_handler():
+        if self.tracker.in_journaled_handler():
+            self.tracker.journal.note_stored(self, key, value)
+        elif self.tracker.journal.has_handler:
+            self.tracker.journal.note_conversion(self, key, value)
+        elif self.tracker.in_write_handler():
             self.tracker.notes.note_replaced(key, PyDict_GetItemWithError(self, key))
         self.place(key, value)
         if self.tracker.is_recording():
@@ -546,7 +588,9 @@ cdef class Keyspace(GrowingDict):
                 is_held = tracker.stored.checker.keeps_long_lists()
         if is_held or not is_short_list(items):
             return items
-        items = list_of(items)
+        items = call_plain(items, _list_of, ())
+        if tracker.journal.has_handler:
+            tracker.journal.note_conversion(self, key, items)
         self.put(key, items)
         return items
 
@@ -578,6 +622,8 @@ cdef class Keyspace(GrowingDict):
         given = self.for_program(key, value)
         if self.tracker.is_recording() and not self.tracker.is_outside():
             self.tracker.note_fetch(key, given)
+            if self.tracker.in_journaled_handler():
+                self.tracker.journal.fetch(self, key, given)
         return given
 
     def __getitem__(self, key, /):
@@ -617,6 +663,11 @@ cdef class Keyspace(GrowingDict):
             self.tracker.check_update(key)
         if self.tracker.is_recording():
             self.tracker.note_fetch(key, value, is_digested)
+        if self.tracker.journal.is_open and not is_scalar(<PyObject*> value):
+            if self.tracker.in_write_handler():  # which has called the command's function itself
+                self.tracker.journal.fetch(self, key, value)
+            else:
+                self.tracker.journal.save_at(self, key, value)
         return value
 
     def set(self, key, value, *, bint keep_expiry):
@@ -640,6 +691,12 @@ cdef class Keyspace(GrowingDict):
         cdef PyObject* found
         tracker.check_change(key)
         tracker.expire(key)
+
+        if tracker.journal.has_handler:
+            if tracker.in_write_handler():
+                return assign_for_handler(self, key, value, how)
+            if not is_scalar(<PyObject*> value) and tracker.journal.is_lent(value):  # as in RENAME
+                tracker.journal.note_stored(self, key, value)
 
         # Most built-in commands end here, since nothing needs to hear of the change.
         if not tracker.is_recording():
@@ -685,7 +742,7 @@ cdef class Keyspace(GrowingDict):
     def __delitem__(self, key, /):
         self.tracker.check_change(key)
         self.tracker.expire(key)
-        PyDict_DelItem(self, key)
+        self.remove(key)
         if self.tracker.in_write_handler():
             self.clear_deadline(key)
         if self.tracker.is_recording():
@@ -705,9 +762,12 @@ cdef class Keyspace(GrowingDict):
         expose(self, key, value)
         if self.tracker.in_write_handler():
             value = self.for_program(key, value)
-            self.tracker.stored.take(key, value)
+            if self.tracker.journal.has_handler:
+                self.tracker.journal.fetch(self, key, value)
+            else:
+                self.tracker.stored.take(key, value)
             self.clear_deadline(key)
-        PyDict_DelItem(self, key)
+        self.remove(key)
         if self.tracker.is_recording():
             self.tracker.note_write(key)
         return value
@@ -718,6 +778,8 @@ cdef class Keyspace(GrowingDict):
         self.tracker.check_change("popitem")
         if self.tracker.tracks_holds() and PyDict_Size(self):
             self.get(next(_dict_reversed(self)))  # so that its value is handed out like any other
+        if self.tracker.journal.is_open and PyDict_Size(self):
+            self.tracker.journal.keys_of(self).note_removal(next(_dict_reversed(self)))
         self.cancel_growth()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
@@ -772,8 +834,10 @@ cdef class Keyspace(GrowingDict):
         if self.tracker.is_recording():
             self.tracker.note_clear(self)
         self.cancel_growth()
+        if self.tracker.journal.is_open:
+            self.swap_all(taken)
         # The swap needs a known layout of CPython's dicts. Without it, the keys are freed now.
-        if not dict_swap(self, taken):
+        elif not dict_swap(self, taken):
             dict.clear(self)
         self.warm.clear()
         if self.tracker.in_write_handler() and self.deadlines is not None:
@@ -787,10 +851,13 @@ cdef class Keyspace(GrowingDict):
             self.tracker.refuse("exchange")
         self.tracker.note_exchange(self, other)
         other.tracker.note_exchange(other, self)
-        self.swap(other)
-        self.warm, other.warm = other.warm, self.warm
-        self.exposed, other.exposed = other.exposed, self.exposed
+        self.swap_all(other)
         self.tracker.stored.exchange(other.tracker.stored)
+        if self.tracker.journal.has_handler:
+            self.tracker.journal.join(self).exchange_notes(self.tracker.journal.join(other))
+
+    cdef bint has_plain_views(self) noexcept:
+        return self.warm_max < 0 and not self.tracker.in_journaled_handler()
 
     def values(self, /):
         """As `dict.values`."""
@@ -801,7 +868,7 @@ cdef class Keyspace(GrowingDict):
             return LiveValues(self)
         if self.tracker.is_recording():
             self.tracker.note_fetch_of_all(self)
-        return dict.values(self) if self.warm_max < 0 else LiveValues(self)
+        return dict.values(self) if self.has_plain_views() else LiveValues(self)
 
     def items(self, /):
         """As `dict.items`."""
@@ -812,7 +879,7 @@ cdef class Keyspace(GrowingDict):
             return LiveItems(self)
         if self.tracker.is_recording():
             self.tracker.note_fetch_of_all(self)
-        return dict.items(self) if self.warm_max < 0 else LiveItems(self)
+        return dict.items(self) if self.has_plain_views() else LiveItems(self)
 
     def copy(self, /):
         """A plain dict with the same items."""

@@ -22,6 +22,11 @@ cdef class Deadlines(DeadlineTable):
         deadline = self.lookup(<PyObject*> key) if self.arrays.count else None
         return 2 if deadline is None else safe_digest(deadline)
 
+    cdef inline int note_change(self) except -1:
+        if self.tracker.journal.is_open and self.replaced is None:
+            self.tracker.journal.log_deadlines(self)
+        return 0
+
     def __contains__(self, key, /):
         self.tracker.guard.read(key)
         return self.has(key)
@@ -52,6 +57,7 @@ cdef class Deadlines(DeadlineTable):
         # A snapshot must be able to hold both the key and the deadline that a handler passes.
         if tracker.in_write_handler() and not (is_top_key(key) and category(deadline) == SCALAR):
             tracker.stored.checker.settle(key, deadline)  # raises TypeError
+        self.note_change()
         self.put(plain_name(key), deadline)
         if tracker.is_recording():
             tracker.note_write(key)
@@ -69,6 +75,7 @@ cdef class Deadlines(DeadlineTable):
         if number < 0:
             return False
         self.tracker.check_change(key)
+        self.note_change()
         self.remove_at(number)
         if self.tracker.is_recording():
             self.tracker.note_write(key)
@@ -84,4 +91,6 @@ cdef class Deadlines(DeadlineTable):
         """Swap contents. This checks no permission, since swapping the values has done that."""
         self.tracker.note_exchange(self, other)
         other.tracker.note_exchange(other, self)
+        if self.tracker.journal.is_open:
+            self.tracker.journal.note_swap(self, other)
         self.swap(other)

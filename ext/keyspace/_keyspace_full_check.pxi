@@ -95,3 +95,11 @@ cdef object rejoined(str text):
         return text.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape")
     except UnicodeEncodeError:
         return None
+
+
+def keys_of_containers(Keyspace data not None, /):
+    """The keys whose values are containers that are not packed. A packed one shares nothing."""
+    return [
+        key for key, value in dict.items(data)
+        if not is_scalar(<PyObject*> value) and category(value) == CONTAINER
+    ]

@@ -1,11 +1,11 @@
-# Runs a program's write handler, and the checks that follow it. Included by _keyspace.pyx.
+# Runs a write handler below level 12, and the checks that follow it. Included by _keyspace.pyx.
 #
 # A handler changes stored lists and dicts directly, so we learn what it has done only when it ends.
 # It is not a transaction: if it raises, its changes stay. So the checks run in that case too.
 #
 #     tracker.notes    records which keys the handler touches (_keyspace_notes.pxi)
 #     tracker.stored   checks the containers that it has stored or fetched (_keyspace_writing.pxi)
-#     checker          words errors and warnings, and undoes changes (`_store.value_check`)
+#     checker          words errors and warnings, and undoes changes (`OldChecker`)
 #     outcome          gets the digest of its changes (_keyspace_outcome.pxi)
 #
 # The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.calls` runs the

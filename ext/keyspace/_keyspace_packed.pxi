@@ -23,6 +23,7 @@ cdef PyTypeObject* _packed_kind = <PyTypeObject*> <PyObject*> _entry.Packed
 cdef PyTypeObject* _set_kind = NULL
 cdef PyTypeObject* _sorted_set_kind = NULL
 cdef object _long_kind = None
+cdef object _expiring_kind = None  # of a hash whose fields may expire
 cdef dict _codes = {}  # type codes by type
 cdef dict _kinds = {}  # types of ours by type code
 cdef int[256] _forms_by_code  # 0 for the type codes that have no `PackedView`
@@ -30,12 +31,14 @@ cdef int[256] _forms_by_code  # 0 for the type codes that have no `PackedView`
 
 def pack_as(kind, int code, /):
     """Allow values of exactly this type to be packed, under their snapshot type code."""
-    global _set_kind, _sorted_set_kind
+    global _set_kind, _sorted_set_kind, _expiring_kind
     _codes[kind] = code
     if _forms.get(kind) == FORM_ITEMS:
         _set_kind = <PyTypeObject*> kind
     elif _forms.get(kind) == FORM_SCORES:
         _sorted_set_kind = <PyTypeObject*> kind
+    elif _forms.get(kind) == FORM_TREE:
+        _expiring_kind = kind
     if kind in _forms:
         _kinds[code] = kind
     if _forms.get(kind) != FORM_TREE:

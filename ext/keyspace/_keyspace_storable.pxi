@@ -95,6 +95,10 @@ cdef list list_of(object items):
     return list(_deque_iter(items) if form_of(items) == FORM_DEQUE else items)
 
 
+def _list_of(items):
+    return list_of(items)
+
+
 cdef object contents_of(object value):
     """Return the contents of a container as a dict, list or tuple, and a long list as it is."""
     cdef PyTypeObject* kind = Py_TYPE(value)
@@ -164,6 +168,8 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         return str(value)
     if is_scalar(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
         return value
+    if _handling and type(value) in _plain_kinds and tracking_log(value) is not None:
+        return call_plain(value, copied, (other,))
     if left[0] < PY_SSIZE_T_MAX:  # the maximum means that there is no budget
         left[0] -= len(value) if category(value) == CONTAINER else 1
         if left[0] < 0:

@@ -96,7 +96,7 @@ cdef StringView view_of(Keyspace data, object key):
             and data.warm_max >= 0 and type(key) is str and round_trips(value)
         ):
             value = _pack(_codes[str], value)  # encode it once, instead of for every command
-            data.put(key, value)
+            data.insert(key, value)
     elif type(value) is not bytes and not header_size(found):
         return None
     return StringView(value)
@@ -135,10 +135,10 @@ cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
         step *= 2
 
     add_ref(old)
-    data.put(key, None)  # the dict must not point at a block that moves
+    data.insert(key, None)  # the dict must not point at a block that moves
     moved = <PyObject*> PyObject_Realloc(old, sizeof(packed_value) + (size | (step - 1)))
     kept = old if moved is NULL else moved
-    data.put(key, <object> kept)
+    data.insert(key, <object> kept)
     drop_ref(kept)
     if moved is NULL:
         raise MemoryError

@@ -77,8 +77,13 @@ cdef class KeyTracker:
     cdef object calls  # runs its `node.call`s, or None before the first
     cdef dict held_lists  # the lists that it has fetched or assigned in any database, by id
 
+    # The keys at which the journal's review of that handler starts, or None.
+    cdef dict fetched  # key -> the container that it has got there
+    cdef dict written  # key -> the value that it has stored there, or `_unassigned`
+
     # The parts, each of which has a file of its own.
     cdef readonly KeyGuard guard  # keeps a handler to its slot and its user's keys
+    cdef readonly Journal journal  # all stores of a node share one
     cdef readonly StoredContainers stored  # checks the values of a write handler
     cdef WriteNotes notes  # the keys that it has touched
     cdef ReadCopies read_copies
@@ -94,7 +99,8 @@ cdef class KeyTracker:
     cdef public object store  # says which keys have expired; None unless programs see this one
     cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
 
-    def __cinit__(self):
+    def __cinit__(self, Journal journal=None, /):
+        self.journal = Journal() if journal is None else journal
         self.runner = BUILT_IN_CODE
         self.held_lists = {}
         self.guard = KeyGuard()
@@ -145,6 +151,9 @@ cdef class KeyTracker:
     cdef inline bint in_write_handler(self) noexcept:
         return RULES[<int> self.runner_here()].is_in_write_handler
 
+    cdef inline bint in_journaled_handler(self) noexcept:
+        return self.journal.has_handler and self.in_write_handler()
+
     cpdef bint in_machine_write(self) noexcept:
         """Whether this thread runs a machine's write."""
         return self.runner_here() == MACHINE_WRITE
@@ -194,16 +203,26 @@ cdef class KeyTracker:
         # A built-in command declares its keys, and `_commands.gate` checks them beforehand.
         cdef bint was_on = self.guard.switch(False)
         scope = self.guard.swap_scope(None)
+        self.journal.pause()
         try:
             return self.calls.perform(words)
         finally:
+            self.journal.resume()
             self.guard.swap_scope(scope)
             self.guard.switch(was_on)
             self.leave(outer)
 
     def has_lent(self, key, /):
         """Whether the running handler has fetched or assigned the container at this key."""
-        return key in self.stored.fetched or key in self.stored.placed
+        if not self.journal.has_handler:
+            return key in self.stored.fetched or key in self.stored.placed
+        if self.fetched is not None and key in self.fetched:
+            return True
+        return self.written is not None and self.journal.is_lent(self.written.get(key))
+
+    cdef void exchange_notes(self, KeyTracker other) noexcept:
+        self.fetched, other.fetched = other.fetched, self.fetched
+        self.written, other.written = other.written, self.written
 
     cdef inline bint tracks_holds(self) noexcept:
         """Whether a write handler is running, at a level at which `hold` records its lists."""
@@ -220,7 +239,7 @@ cdef class KeyTracker:
         """
         if not self.stored.tracks_holds or type(value) is dict:
             return 0
-        if type(value) is list or isinstance(value, deque):
+        if isinstance(value, (list, deque)):
             self.held_lists[<size_t> <void*> value] = value
         return 0
 
@@ -286,6 +305,7 @@ cdef class KeyTracker:
         spared = self.notes.unsettled_deadlines or ()
         cdef Runner outer = self.enter(BUILT_IN_CODE)  # that is no change by the handler
         scope = self.guard.swap_scope(None)
+        self.journal.pause()
         try:
             if key is _nothing:
                 self.notes.expiring.catch_up(spared)
@@ -293,6 +313,7 @@ cdef class KeyTracker:
                 self.notes.expiring.remove_if_due(key)
         finally:
             self.guard.swap_scope(scope)
+            self.journal.resume()
             self.leave(outer)
         return 0
 
@@ -373,6 +394,8 @@ cdef class KeyTracker:
         self.listeners.note_write(key, same)
         if self.rules().is_in_write_handler:
             self.notes.note_change(key)
+            if self.written is not None:
+                self.written.setdefault(key, _unassigned)
         if self.digest.is_on:
             self.digest.note_write(key)
         return 0
@@ -395,7 +418,7 @@ cdef class KeyTracker:
             or (type(value) is not dict and is_tagged_scalar(value))
         ):
             return 0
-        if self.rules().is_in_write_handler:
+        if self.rules().is_in_write_handler and not self.journal.has_handler:
             self.stored.fetch(key, value)
             self.notes.note_fetch(key, value, self.stored)
         self.listeners.note_fetch(key, value)
@@ -433,6 +456,7 @@ cdef class KeyTracker:
         self.digest.note_clear()
         if self.rules().is_in_write_handler:
             self.notes.note_clear()
+            self.journal.word = mixed(self.journal.word, IS_NONE)
         return 0
 
     cdef int note_exchange(self, object mine, object others) except -1:

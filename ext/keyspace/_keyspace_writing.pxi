@@ -1,4 +1,4 @@
-# Validates what a program's write handlers store. Included by _keyspace.pyx.
+# Validates what write handlers store below level 12. Included by _keyspace.pyx.
 #
 # A list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
 # Assignments are checked as they happen. In-place changes are checked when the handler ends.
@@ -11,7 +11,7 @@
 #      is a *record*: one with at most a few thousand parts (_keyspace_sharing.pxi).
 #   3. A larger value gets a *full check* in a later log entry (`_store.full_checks`).
 #
-# This is the fast path for valid values. `_store.value_check` explains errors, and
+# This is the fast path for valid values. `_legacy.commands.value_check` explains errors, and
 # restores old values.
 #
 # A key is *placed* if the handler has assigned a container to it. The variable `held` is always a
@@ -82,7 +82,7 @@ cdef class StoredContainers:
     cdef dict expiring_fields  # key -> some old entries of a fetched hash whose fields expire
     cdef object taken  # the last container that was popped
     cdef readonly object words  # of the running command
-    cdef object checker  # the handler's `ValueChecker`, or None if we only test a value
+    cdef object checker  # the handler's `OldChecker`, or None if we only test a value
     cdef object handler  # the handler's name
     cdef Py_ssize_t revisits  # visits that count against REVISITS_MAX
     cdef set shared_ids  # of the shared containers visited so far, or None
@@ -95,7 +95,7 @@ cdef class StoredContainers:
     cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
-    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_store.undo`.
+    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_legacy.commands.undo`.
     cdef dict touched_keys  # key -> its digest when fetched, or a bool once it was written
     cdef dict first_digests  # the digests that False has replaced there
     cdef bint has_written_by_call  # whether the handler has run a write with `node.call`
@@ -118,7 +118,7 @@ cdef class StoredContainers:
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
         cdef PyObject* old
-        if not PyUnicode_Check(key) and is_top_key(key):
+        if not PyUnicode_Check(key) and is_top_key(key) and not data.tracker.journal.has_handler:
             self.checker.warn_of_key_type(key)
         cdef int kind = SCALAR if is_latin1(<PyObject*> value) else category(value)
         if kind == SCALAR and (is_latin1(<PyObject*> key) or is_top_key(key)):

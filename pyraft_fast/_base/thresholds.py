@@ -33,7 +33,9 @@ class ReplicatedThresholds:
     plain_list_max = 10_000  # elements; a longer list is not converted from a deque to a `list`
     walked_keys_max = 4096  # with more, `items()` does not record every key in advance
 
-    # How its containers are checked; see `_keyspace_writing.pxi`.
+    lent_whole_max = 64  # entries; the journal saves the parts of a larger container on demand
+
+    # How its containers are checked below level 12; see `_keyspace_writing.pxi`.
     visited_entries_max = 8  # with more, the quick check descends only into some
     saved_entries_max = 64  # with more, only some old entries are saved for an undo
     record_length_max = 1024  # of each list or dict in a value that is checked in full at once

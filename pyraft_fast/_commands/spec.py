@@ -48,7 +48,8 @@ _GROUP_CATEGORIES: Final = {
     "generic": "keyspace", "sorted-set": "sortedset", "transactions": "transaction",
     "tree": "keyspace", "server": "", "cluster": "",
 }  # fmt: skip
-_RAW_GROUPS: Final = ("string", "hash", "list", "stream", "scripting")  # their replies may be raw
+# Programs get these commands wrapped. Their replies may be raw, or they work on lists and dicts.
+_WRAPPED_GROUPS: Final = ("string", "hash", "list", "stream", "scripting", "generic", "tree")
 _DOCUMENTED: Final = re.compile(r"(`?[^\s`:]+)(| [^`:]*)`?: *(.+)")
 
 GiveBack = Callable[[Any, Any], list[list[Any]]]
@@ -499,8 +500,10 @@ class Commands(dict[str, CommandSpec]):
             if spec.needs_key:
                 spec = replace(spec, idle=partial(_answer_if_absent, handler, spec.idle))
             self[spec.name] = SPECS[spec.name] = _DECLARED[handler] = spec
-            if spec.group in _RAW_GROUPS:
-                wrapper = update_wrapper(TextReplies(handler), handler, updated=())
+            if spec.group in _WRAPPED_GROUPS:
+                wrapper = update_wrapper(
+                    TextReplies(handler, _keyspace.run_built_in), handler, updated=()
+                )
                 _DECLARED[_FOR_PROGRAMS.setdefault(handler, wrapper)] = spec
             return handler
 

@@ -26,6 +26,7 @@ cdef struct Arrays:
 cdef class DeadlineTable:
     cdef Arrays arrays
     cdef dict oversized
+    cdef dict replaced  # for an undo: the first old deadline of each changed key; or None
 
     cdef Py_ssize_t find(self, PyObject* key) except -2
     cdef int prefetch(self, PyObject** keys, int count) except -1

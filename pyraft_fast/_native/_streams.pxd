@@ -17,4 +17,5 @@ cdef class EntryBlock:
 @cython.no_gc
 cdef class StreamEntries:
     cdef readonly list blocks
+    cdef list marked  # see `mark`
     cdef readonly Py_ssize_t size

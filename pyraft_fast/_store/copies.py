@@ -83,3 +83,8 @@ _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {
     _keyspace.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
     _keyspace.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
 }
+# The same for a large dict that a write handler has fetched.
+_VIEWS[_keyspace.TrackedValues] = _VIEWS[_keyspace.LiveValues]
+_VIEWS[_keyspace.TrackedItems] = _VIEWS[_keyspace.LiveItems]
+
+_keyspace.copy_with(copy_other)

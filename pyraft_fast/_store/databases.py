@@ -102,7 +102,7 @@ class Databases[StoreT: OwnedDatabase]:
         self.seed = b""  # the cluster's seed for random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # true while an entry is applied whose changes are digested
-        self.may_have_aliases = False  # only handlers make them; see `aliases`
+        self.may_have_aliases = False  # only handlers below level 12 make them; see `aliases`
         self.once: OnceSessions  # the record of retried writes; the applier sets it
         self.users = Users(self)
         self.repairs = Repairs(self)
@@ -205,6 +205,13 @@ class Databases[StoreT: OwnedDatabase]:
             # digests.
             if other.number and (other.data or other.deadlines):
                 self.change(other.number, "flushall", lambda store: store.flush(frees_later))
+
+    def finish_checks(self) -> None:
+        """Do at once what full checks would do later, since the journal's level has none."""
+        if self.may_have_aliases:
+            self.may_have_aliases = False
+            for store in self.selectable():
+                self.full_checks.settle_all(store)
 
     def take_touched(self) -> list[Any]:
         """Return and reset the digests of all stores, as alternating command names and digests.

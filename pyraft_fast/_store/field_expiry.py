@@ -186,6 +186,10 @@ class FieldExpiry:
     def _remove_from(self, key: Hashable, clock: int, now_ms: int, count_max: int) -> int:
         """Remove up to `count_max` expired fields of one hash, and return how many were removed."""
         value: ExpiringHash = self._store.data.live(key)
+        journal = self._store.tracker.journal
+        if journal.is_open:
+            journal.save(value)
+            journal.expiring_hashes.add(key)
         due: list[Any] = []
         deadlines = value.field_deadlines
         while len(due) < count_max and (first := deadlines.first(clock)) and first[0] <= now_ms:

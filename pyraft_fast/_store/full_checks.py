@@ -1,4 +1,4 @@
-"""Checks large containers in full, a little after write handlers have fetched them.
+"""Checks large containers in full, a little after write handlers below level 12 have used them.
 
 A handler that fetches a dict of 100,000 records may change any of them. Looking at them all after
 each call would be too slow, so the check and the digest that follow a handler see only a few. A
@@ -25,17 +25,14 @@ from pyraft_fast._native._keyspace import (
     FullCheck,
     Outcome,
     digest,
+    keys_of_containers,
     mix,
     separate_shared,
     storable_with_enums,
 )
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store.copies import copy_other
-from pyraft_fast._store.handler_warnings import (
-    LATE_ENUM,
-    SHARED_PART,
-    HandlerWarnings,
-)
+from pyraft_fast._store.handler_warnings import HandlerWarnings
 from pyraft_fast._store.interfaces import Database, Key
 from pyraft_fast._store.pruning import prune_value, with_texts
 from pyraft_fast._store.unstorable import SHOWN_MAX, snapshot_fault
@@ -44,6 +41,7 @@ logger = get_logger(__name__)
 
 FULL_CHECK: Final = "full check"  # the name of the entry, and the start of its outcomes' names
 VALUES_MAX: Final = 1_000_000  # in one container; a larger one would hold up clients for too long
+UNLIMITED_VALUES: Final = 1 << 40
 ENTRY_VALUES_MAX: Final = 100_000  # after so many, an entry leaves its other keys for the next
 KEY_COST: Final = 50  # the overhead of checking a key, as a number of values
 FAULT_COST: Final = 10  # describing a fault takes this many times as long as a check
@@ -51,6 +49,15 @@ FAULTS_MAX: Final = 10  # faults that a node remembers for its status
 OVERSIZED_MAX: Final = 10  # warnings about keys that are too large to check
 WAY_OUT: Final = "overwrite them or remove them with RAFT.REPAIR PRUNE, and then fix the handler"
 FAULT_ADVICE: Final = f"make snapshots and backups fail; {WAY_OUT}"  # it follows "such values"
+# In a large value, only the later full check makes the copy. Other writes may have run in between.
+SHARED_PART: Final = (
+    "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "
+    "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
+)
+LATE_ENUM: Final = (
+    "has used {0}, which held a member of an enum. In a large container, the node does not replace "
+    "a member with its value at once, so a handler may read either. Store member.value instead"
+)
 
 
 def name_of(store: Database, key: Key) -> str:
@@ -145,6 +152,14 @@ class FullChecks:
                 "unnoticed; give each record its own key",
                 name,
             )
+
+    def settle_all(self, store: Database) -> None:
+        """Replace all members of enums, and copy all shared parts. The journal relies on that."""
+        store.tracker.stored.unchecked.clear()
+        for key in keys_of_containers(store.data):
+            # A value that is not walked to its end has a cycle, and makes snapshots fail anyway.
+            if FullCheck(store.data, key, UNLIMITED_VALUES).values <= UNLIMITED_VALUES:
+                separate_shared(store.data, key, copy_other)
 
     def prune(self, store: Database) -> list[Key]:
         """Remove the values that make snapshots fail from a database, and return their keys."""

@@ -183,3 +183,9 @@ HIDDEN_FROM_MACHINES: Final = 12  # a machine's write does not find expired keys
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
 WAL_FILES: Final = 12  # a node renames its `*.log` files to `*.wal`
 QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not told its error
+# A write handler that fails, or a script that is stopped, is undone. All that a handler stores is
+# checked when it ends, and the entry that reaches this level separates what is shared already.
+JOURNAL: Final = 12
+# A handler fails for a likely mistake, such as an assignment that silently removes a deadline.
+REFUSED_MISTAKES: Final = 12
+STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string

@@ -4,8 +4,9 @@ Every node must stop an endless script at the same point, so its budget is count
 than in time. It has *base* steps, which CONFIG SET can change, and *extra* steps in proportion to
 the data that it finds (`_commands.lua.budget`).
 
-An endless loop of RPUSH leaves a long list, which would earn its next call a far larger budget. So
-we record the extra steps that a script had when it was stopped, and give it no more than those.
+Below level 12, an endless loop of RPUSH leaves a long list, which would earn its next call a far
+larger budget. So those levels record the extra steps that a script had when it was stopped, and we
+give it no more than those.
 """
 
 from typing import Final

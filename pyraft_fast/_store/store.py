@@ -66,14 +66,10 @@ from pyraft_fast._store.codes import (
 )
 from pyraft_fast._store.databases import COUNT_FIRST, Databases
 from pyraft_fast._store.field_expiry import FieldExpiry
-from pyraft_fast._store.handler_warnings import (
-    DECODED_VALUES,
-    DURATION_AS_DEADLINE,
-    INNER_TRUE,
-    HandlerWarnings,
-)
+from pyraft_fast._store.handler_warnings import DECODED_VALUES, INNER_TRUE, HandlerWarnings
 from pyraft_fast._store.interfaces import Key as Key
 from pyraft_fast._store.libraries import Libraries
+from pyraft_fast._store.mistakes import DURATION_AS_DEADLINE
 from pyraft_fast._store.scans import Scans
 from pyraft_fast._store.script_cache import ScriptCache
 from pyraft_fast._store.types import (
@@ -89,7 +85,7 @@ from pyraft_fast._store.types.sets import SetReply
 from pyraft_fast._store.watches import Watches
 from pyraft_fast.errors import CommandError
 
-# An expiry time before 1990 is probably a duration that was passed by mistake, so we warn of it.
+# An expiry time before 1990 is probably a duration that was passed by mistake.
 _DURATION_SECONDS_MAX: Final = 20 * 365 * 86_400
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 
@@ -143,6 +139,7 @@ class Store:
         "fields",
         "get_raw",
         "has_expiring_fields",
+        "journal",
         "level",
         "libraries",
         "moments",
@@ -154,6 +151,7 @@ class Store:
         "script_run",
         "scripts",
         "shift_ms",
+        "spliced_lists",
         "tracker",
         "ttl",
         "version",
@@ -163,7 +161,10 @@ class Store:
 
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
         self.number = number
-        self.tracker = _keyspace.KeyTracker()
+        self.journal: _keyspace.Journal = _keyspace.Journal() if main is None else main.journal
+        # List commands tell the journal of their changes only while this is not empty.
+        self.spliced_lists: dict[int, Any] = self.journal.spliced_lists
+        self.tracker = _keyspace.KeyTracker(self.journal)
         # Collects the digests of the handlers and scripts in the current entry.
         self.outcome: _keyspace.Outcome = _keyspace.Outcome() if main is None else main.outcome
         self.data = _keyspace.Keyspace(self.tracker)
@@ -195,7 +196,7 @@ class Store:
         self.ttl = TtlView(self)
         self.background_jobs = BackgroundJobs()
         self.scans = Scans(self)
-        self.channels = Channels()  # this node's subscribers
+        self.channels = Channels(self.journal)  # this node's subscribers
         self.changes = KeyObservers(self.channels)  # reports key changes to listeners
         self.scripts = ScriptCache()
         self.script_run: Any = None  # `lua.scripts` keeps it here for the next script
@@ -251,6 +252,9 @@ class Store:
             # Snapshots can hold more values from now on, and will not say that these were reported.
             for store in [self, *self._others]:
                 store.tracker.stored.faulty.clear()
+        # A snapshot that is being loaded has this level already.
+        if self.level < rules.JOURNAL <= agreement.level and self.tracker.is_applying:
+            self.databases.finish_checks()
         self.agreement = agreement
         self.level = agreement.level
         change_entry_level(self.level)  # for code that has no store to ask, such as value types
@@ -307,6 +311,20 @@ class Store:
         # Nothing is due, so no store has a backlog any more.
         while self._behind:
             self._behind.pop().is_behind = False
+
+    def undo(self) -> None:
+        """End the journal's run, and take back its changes in all stores."""
+        journal = self.journal
+        journal.undo()
+        main = self.databases.enter(0)
+        for store in [main, *main._others]:
+            if journal.has_moved_keys:
+                store.scans.clear()
+            for key in journal.expiring_hashes:
+                if store.data.kind(key) is ExpiringHash:
+                    store.fields.schedule(key, store.data.get_unpacked(key))
+            if store._may_have_due_at(main.now_ms, main.wall_ms):  # the run may have removed those
+                store.mark_behind()
 
     def mark_behind(self) -> None:
         """Note that expired keys may remain after the start of this entry.
@@ -454,7 +472,8 @@ class Store:
         if ts <= self.moment_us / 1_000_000:  # which may be ahead of the entry's time
             deadline = min(deadline, self.now_ms)
         if 0 < ts <= _DURATION_SECONDS_MAX and deadline < self.now_ms:
-            self.databases.warnings.warn(self.tracker.handler, DURATION_AS_DEADLINE, f"{ts:.10g}")
+            warnings = self.databases.warnings
+            warnings.refuse(self.tracker.handler, ValueError, DURATION_AS_DEADLINE, f"{ts:.10g}")
         self.set_deadline(key, self.behaviour.deadline(deadline, is_date=False))
         if deadline <= self.now_ms and self.level >= rules.PYRAFT_DEADLINES:
             # The key stays while the handler runs. `settle_deadlines` removes it afterwards.
@@ -613,7 +632,7 @@ class Store:
     def put(self, key: Key, value: object) -> None:
         """Set a key to a new value without a deadline."""
         if key in self.deadlines:
-            # A plain assignment removes the deadline only inside a write handler, and warns of it.
+            # A plain assignment removes the deadline only inside a write handler, which then fails.
             self.data.set(key, value, keep_expiry=False)
         else:
             self.data[key] = value

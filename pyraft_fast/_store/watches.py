@@ -187,6 +187,10 @@ class Watches:
 
     def touched(self, key: Key) -> None:
         """Called by `KeyListeners` when a key is set, deleted or given a new deadline."""
+        journal = self._store.tracker.journal
+        if journal.is_open and key in self._by_key:  # a write that is undone breaks no watch
+            journal.on_commit(self.touched, key)
+            return
         for watch in list(self._by_key.get(key, ())):
             self.end(watch)
 

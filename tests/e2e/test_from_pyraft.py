@@ -91,7 +91,7 @@ def test_data_change_only_through_the_log(node: RaftNode) -> None:
     node.propose(["rpush", "kept", "a"])
     changes = (
         lambda: node.data.update(kept="x"), lambda: node.data.pop("kept"), node.data.clear,
-        lambda: node.data["kept"].append("b"), lambda: node.set_ttl("kept", 1),
+        lambda: node.data["kept"].append("b"), lambda: node.set_ttl("kept", 2e9),
     )  # fmt: skip
     for change in changes:
         with pytest.raises(RuntimeError, match=r"nodes would differ.*node\.request_async\('h?set'"):

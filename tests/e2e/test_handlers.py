@@ -97,7 +97,7 @@ def do_inside(node, words):
 def do_later(node, words):
     def change():
         try:
-            node.data.update(later=node.nid) if words[1] == "task" else node.set_ttl("later", 1)
+            node.data.update(later=node.nid) if words[1] == "task" else node.set_ttl("later", 2e9)
         except RuntimeError as error:
             node.request_async("rpush", "refused " + words[1], str(error))
 
@@ -264,7 +264,7 @@ def test_a_handler_added_after_the_start_works_on_every_node(shared: Cluster) ->
         assert ask(node, "get", "key_late") == "late"
 
 
-def test_a_handler_that_raises_is_an_error_and_its_change_stays_everywhere(
+def test_a_handler_that_raises_is_an_error_and_its_change_is_undone_everywhere(
     shared: Cluster,
 ) -> None:
     for node in (shared.leader(), shared.follower()):
@@ -272,7 +272,7 @@ def test_a_handler_that_raises_is_an_error_and_its_change_stays_everywhere(
         assert "handler 'boom' failed" in text
         assert f"no such luck: for {node.nid}" in text
         for other in shared.nodes:
-            assert ask(other, "get", "before_boom") == f"for {node.nid}"
+            assert ask(other, "get", "before_boom") is None
         assert ask(node, "set", "after_boom", node.nid)
     assert error_of(shared.leader(), "refuse") == "refused as asked"
     assert len(shared.running()) == 3

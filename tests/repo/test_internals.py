@@ -35,7 +35,7 @@ INTERNALS = {
         {
             "_ahead.pyx": "the cache misses of a batch's lookups overlap",
             "_elements.pyx": "scans and random picks go straight to a position",
-            "_keyspace.pyx": "ten million keys get a new table in 50 ms instead of 1.3 s",
+            "_keyspace.pyx": "ten million keys get a new table in 50 ms; an undo needs no new one",
             "_memory.pyx": "eviction samples keys without listing them",
         },
     ),
@@ -67,6 +67,16 @@ INTERNALS = {
             "_resp.pyx": "no call into Python for each word and each piece of a reply",
             "_system.pyx": "a client's output buffer keeps its memory between replies",
         },
+    ),
+    "the C functions behind heapq": Internal(
+        r"->m_ml",
+        at_import("divert_heapq"),
+        {"_keyspace.pyx": "a handler's push onto a heap of 100,000 records copies none of them"},
+    ),
+    "changing the type of a list or dict": Internal(
+        r"\bPy_SET_TYPE\(value",
+        at_import("divert_heapq"),  # it makes the first such type, and so compares the layouts
+        {"_keyspace.pyx": "the journal saves only the parts that a handler reaches"},
     ),
     "the recursion counters of a thread": Internal(
         r"recursion_remaining",

@@ -188,7 +188,9 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
 def layer_of(module: str) -> str:
     module = module.replace("_legacy.machines", "machines").replace("_legacy.server", "_server")
     module = module.replace("_legacy.ready", "ready")
-    module = re.sub(r"^_legacy\.commands\.(behaviours|stripping)", "_store", module)
+    module = re.sub(
+        r"^_legacy\.commands\.(behaviours|stripping|undo|value_check)", "_store", module
+    )
     module = re.sub(r"^_legacy\.(commands|rules)", "_commands", module)
     matches = [name for name in LAYERS if f"{module or '__init__'}.".startswith(f"{name}.")]
     assert matches, f"{module} belongs to no layer"

@@ -60,6 +60,13 @@ class Backlogs(Kind):
         self.jobs, self.filled = self.key("backlog"), self.key("backlog filled")
         self.spawn(self._work())
         self.spawn(self._stamp())
+        self.spawn(self._regret())
+
+    async def _regret(self) -> None:
+        client = Client(self.lines)
+        while await self.think(0.05):
+            answer = await client.ask("regret", "x")
+            self.require(answer is not None, "a handler that fails changes nothing")
 
     async def _stamp(self) -> None:
         """Send scripts and handlers together, so that they share an entry."""

@@ -8,6 +8,8 @@ from uuid import UUID
 from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.versions import version
+from pyraft_fast._store import rules
+from pyraft_fast.errors import TryAgain
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
@@ -86,13 +88,50 @@ def advance(node: Any, words: Any) -> None:
     numbers.reverse()
 
 
+def regret(node: Any, words: Any) -> Any:
+    """A command of every version. It changes much, and fails at a random step or not at all.
+
+    It returns None if the changes of an earlier failure have stayed although the level undoes them.
+    """
+    if node.store.level < rules.JOURNAL:
+        return 0
+    if "regretted" in node.data:
+        return None
+    node.data["regretted"] = True
+    ledger = node.data.setdefault("counts", {str(number): [number] for number in range(80)})
+    name = str(node.random.randrange(80))
+    steps = [
+        lambda: ledger[name].append(ledger[name].pop() + 1),
+        lambda: ledger.update({name: ledger.pop(name)}),
+        lambda: node.call("sadd", "bag", name),
+        lambda: node.call("spop", "bag"),
+        lambda: node.call("lpush", "regrets", name) > 70 and node.call("rpop", "regrets", 3),
+        lambda: node.call("hsetex", "brief fields", "px", 300, "fields", 1, name, 1),
+        lambda: node.call("del", "brief", "top"),
+        lambda: node.call("move", "bag", 1),
+        lambda: node.call("publish", "regrets", name),
+    ]
+    for step in node.random.sample(steps, 5):
+        step()
+        if node.random.random() < 0.1:
+            raise TryAgain("regretted")
+    del node.data["regretted"]
+    return 1
+
+
 HANDLERS = (
     {"own": first},
     {"own": second},
     {"own": changed, "new": first},
     {"new": changed},
 )
-COMMON_HANDLERS = {"draw": draw, "rank": rank, "advance": advance, "note_time": note_time}
+COMMON_HANDLERS = {
+    "draw": draw,
+    "rank": rank,
+    "advance": advance,
+    "note_time": note_time,
+    "regret": regret,
+}
 PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 

@@ -289,15 +289,16 @@ def _restored(store: Store, key: str, payload: bytes) -> object:
     if record is None:
         return codes.thaw(*frozen(store.behaviour.value_in(payload, store.shift_ms)))
     if record.continues:
-        return _continued(store.find_for_write(key), record)
+        return _continued(store, store.find_for_write(key), record)
     return stored_value(record)
 
 
-def _continued(value: Any, piece: TypedValue) -> object:
+def _continued(store: Store, value: Any, piece: TypedValue) -> object:
     kind = collection_kind(piece.value)
     if kind is None or kind != collection_kind(value):
         raise CommandError("the payload continues a collection that this key does not hold")
     if kind == LIST:
+        store.journal.note_splice(value, len(value), 0, piece.value)
         value.extend(piece.value)
     else:
         value.update(piece.value)

@@ -10,6 +10,9 @@ Neither happens to a list that the running handler holds, or its variable would 
     node.call("lpop", "jobs")    # must shorten `jobs` itself
 
 So every command here also works on a plain list, at the cost that Python has for the same change.
+
+In a handler or script, the journal must hear of each change before it is made. `spliced_lists` is
+the quick test for that.
 """
 
 from collections import deque
@@ -76,7 +79,7 @@ def _length_after_push(store: Store, key: Key, value: Any) -> int:
     """Return a list's length, and pack its middle if it has become long."""
     length = len(value)
     is_long = type(value) is _REDIS_LIST and length >= thresholds.long_list_min
-    if is_long and not store.tracker.holds(value):
+    if is_long and not store.tracker.holds(value) and not store.journal.is_lent(value):
         store.data.keep(key, LongList(value))
     return length
 
@@ -94,6 +97,13 @@ def _made(store: Store, words: Words) -> Any:
         value = RedisList()
         store.data.create(key, value)
     return value
+
+
+def note_pop(store: Store, value: Any, count: int, left: bool) -> None:
+    """Tell the journal that up to `count` elements are about to leave one end of a list."""
+    size = len(value)
+    count = min(count, size)
+    store.journal.note_splice(value, 0 if left else size - count, count, ())
 
 
 def _first(value: Any) -> Any:
@@ -134,6 +144,8 @@ def do_lpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
     value = _made(store, words)
+    if store.spliced_lists:
+        store.journal.note_splice(value, 0, 0, words[:1:-1])
     if type(value) is LongList and len(words) == 3:
         return value.push_first(words[2])
     if type(value) is list:
@@ -159,6 +171,8 @@ def do_rpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
     value = _made(store, words)
+    if store.spliced_lists:
+        store.journal.note_splice(value, len(value), 0, words[2:])
     if type(value) is LongList and len(words) == 3:
         return value.push_last(words[2])
     if len(words) == 3:
@@ -220,6 +234,8 @@ def do_lpop(context: Context, words: Words) -> object:
     value = _editable(store, key)
     if not value:  # it is empty if a handler removed the last element itself
         return None
+    if store.spliced_lists:
+        note_pop(store, value, 1, True)
     element = _first(value)
     if not value:
         store.delete(key)
@@ -248,6 +264,8 @@ def do_rpop(context: Context, words: Words) -> object:
     value = _editable(store, key)
     if not value:
         return None
+    if store.spliced_lists:
+        note_pop(store, value, 1, False)
     element = _last(value)
     if not value:
         store.delete(key)
@@ -261,6 +279,8 @@ def _pop_many(store: Store, words: Words, left: bool) -> list[object] | NilArray
     value = _editable(store, words[1])
     if not value:
         return NIL_ARRAY
+    if store.spliced_lists:
+        note_pop(store, value, count, left)
     elements = pop_left(value, count) if left else pop_right(value, count)
     if not value:
         store.delete(words[1])
@@ -334,6 +354,8 @@ def do_lset(context: Context, words: Words) -> bool:
     index = integer(words[2])
     if not -len(value) <= index < len(value):
         raise CommandError("index out of range")
+    if context.store.spliced_lists:
+        context.store.journal.note_splice(value, index % len(value), 1, words[3:4])
     value[index] = words[3]
     context.store.touch(words[1])
     return True
@@ -383,6 +405,9 @@ def do_lrem(context: Context, words: Words) -> int:
 
     size = len(value)
     places = _places(store, value, element, abs(count) or size, size, count < 0)
+    if store.spliced_lists:
+        for number, place in enumerate(sorted(places, reverse=True)):
+            store.journal.note_splice(value, place, 1, (), number == 0)
     if (
         sum(min(place, size - place) for place in places)
         <= thresholds.lrem_moves_per_element_max * size
@@ -428,9 +453,15 @@ def do_ltrim(context: Context, words: Words) -> bool:
     start, stop = clip(start, end, size)
     if start >= stop:
         if store.tracker.holds(value):  # the handler's variable must show the trim too
+            store.journal.note_splice(value, 0, size, ())
             value.clear()
         store.delete(key)
-    elif type(value) is list:
+        return True
+
+    if store.spliced_lists:
+        store.journal.note_splice(value, stop, size - stop, ())
+        store.journal.note_splice(value, 0, start, (), False)
+    if type(value) is list:
         del value[stop:], value[:start]
     elif type(value) is LongList or type(value) is PackedList:
         value.keep(start, stop)
@@ -465,7 +496,9 @@ def do_linsert(context: Context, words: Words) -> int:
     if value is None:
         return 0
     for place in _places(context.store, value, words[3], 1, len(value), False):
-        value.insert(place + (where == "AFTER"), words[4])
+        at = place + (where == "AFTER")
+        context.store.journal.note_splice(value, at, 0, words[4:5])
+        value.insert(at, words[4])
         return len(value)
     return -1
 
@@ -511,6 +544,8 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     taker = _quick(store, target, store.find_for_write(target))
 
     store.touch(source)  # rotating a list may leave it equal
+    if store.spliced_lists:
+        note_pop(store, giver, 1, from_left)
     element = _first(giver) if from_left else _last(giver)
     if not takes_raw and type(element) is RawText:
         element = str(element)
@@ -518,6 +553,10 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     if taker is None:
         taker = RedisList()
         store.data.create(target, taker)
+    if type(element) is not str:
+        store.journal.note_move(giver, store.data, target, taker)
+    if store.spliced_lists:
+        store.journal.note_splice(taker, 0 if to_left else len(taker), 0, (element,))
     if not to_left:
         taker.append(element)
     elif type(taker) is list:

@@ -11,7 +11,7 @@ from typing import Any, Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.blocking import Wait, elements, taking, timeout_of
 from pyraft_fast._commands.data import lists
-from pyraft_fast._commands.data.lists import pop_left, pop_right
+from pyraft_fast._commands.data.lists import note_pop, pop_left, pop_right
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._store.store import Context, Key, Store
@@ -53,6 +53,8 @@ def _pop_first(
             value = RedisList(value)
             store.data.keep(key, value)
         if value:
+            if store.spliced_lists:
+                note_pop(store, value, count, pop is pop_left)
             found = pop(value, count)
             if not value:
                 store.delete(key)

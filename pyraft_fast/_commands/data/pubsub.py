@@ -74,7 +74,7 @@ def do_publish(context: Context, words: Words) -> int:
     channels: Channels = context.store.channels
     channel, text = str(words[1]), _message(words)
     if channels.forward is not None:
-        channels.forward(channel, str(text))
+        context.store.journal.on_commit(channels.forward, channel, str(text))
     return channels.publish(channel, text)
 
 

@@ -53,8 +53,13 @@ def no_group_of_key(key: object, name: object) -> NoGroup:
 
 
 def group_of(value: Stream | None, name: Any) -> ConsumerGroup | None:
-    """Look up a stream's group by name."""
-    return None if value is None else value.groups.get(name)
+    """Look up a stream's group by name. If the journal has saved the stream, it saves that too."""
+    if value is None:
+        return None
+    group = value.groups.get(name)
+    if group is not None and value.saved is not None:
+        value.saved.add_group(group)
+    return group
 
 
 def consumer_of(

@@ -273,6 +273,9 @@ def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
     found = ByKey()
     for key, value, group, from_id in _groups(store, asked):
         store.tracker.check_update(key)
+        store.journal.save(value)
+        if value.saved is not None:
+            value.saved.add_group(group)
         if from_id != _NEW:
             found.append([key, _history(store, value, group, from_id, asked)])
             continue

@@ -52,9 +52,11 @@ def _node(store: Store, names: list[str], write: bool = False) -> Any:
     """The tree node at `names` (not empty). Raises CommandError when there is none."""
     value = _top(store, names[0], write)
     for name in names[1:]:
-        value = value.get(name)
-        if not isinstance(value, dict):
+        if not isinstance(value.get(name), dict):
             raise CommandError(NO_NODE)
+        if write:
+            store.journal.save_entry(value, name)
+        value = value[name]
     return value
 
 

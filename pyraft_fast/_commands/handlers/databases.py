@@ -27,7 +27,7 @@ def callers_database[HandlerT: Callable[..., Any]](handler: HandlerT) -> Handler
 
 
 def database_0[HandlerT: Callable[..., Any]](handler: HandlerT) -> HandlerT:
-    """State that the handler uses database 0 for all clients, so that the node does not warn."""
+    """State that the handler uses database 0 for all clients. Otherwise it refuses others."""
     mark(handler, in_callers_database=False)
     return handler
 

@@ -1,15 +1,16 @@
-"""Warns when a program passes a number to a built-in command as a key, field or member.
+"""Refuses a number that a program passes to a built-in command as a key, field or member.
 
 `request` and a command's function take values as they are. A set would then hold the int 7, which
-no client can name, since its words are text. Programs may rely on that, so nothing is changed.
+no client can name, since its words are text.
 """
 
 from typing import Any, Final
 
 from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.syntax import pieces
+from pyraft_fast._native._keyspace import run_built_in
 from pyraft_fast._native._raw_text import decode_raw
-from pyraft_fast._store.handler_warnings import NUMERIC_NAME
+from pyraft_fast._store.mistakes import NUMERIC_NAME
 from pyraft_fast._store.words import Words
 
 NAMES: Final = ("field", "member")
@@ -50,14 +51,15 @@ class NumberCheck:
                 kind = type(words[at])
                 if kind is int or kind is float:
                     store = node.store
-                    store.databases.warnings.warn(store.tracker.handler, NUMERIC_NAME, self._name)
+                    warnings = store.databases.warnings
+                    warnings.refuse(store.tracker.handler, TypeError, NUMERIC_NAME, self._name)
                     return
                 at += step
 
     def run(self, node: Any, words: Words) -> object:
         """The command's function, with the check in front."""
         self.check(node, words)
-        reply = self.function(node, words)
+        reply = run_built_in(self.function, (node, words), {})
         return reply if isinstance(reply, (int, str)) else decode_raw(reply)
 
 

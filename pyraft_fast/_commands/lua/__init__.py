@@ -14,7 +14,7 @@ The rules
    show a node's own state are replaced or refused (`script_run`, `repeatable`).
 2. Work is counted in *steps*, never in time. Lua's instructions are steps, and commands have prices
    (`_commands.data.costs`). So every node stops a script at the same instruction.
-3. A script that fails or is stopped keeps the writes that it has made.
+3. A script that fails keeps its writes, as in Redis. One that we stop is undone by the journal.
 4. Whatever changes a script's steps or its use of memory needs a new level. Otherwise a script near
    its limit could finish on one node, and be stopped on another.
 
@@ -26,9 +26,7 @@ finds adds 1,000 (`budget`).
     the script                      finds               may take        and so
     removes jobs, 400 steps each    a million jobs      1,100 million   ends after 400 million
     calls RPUSH for ever            no list             100 million     is stopped
-    the same, called again          its own long list   100 million     is stopped as early
-
-`_store.script_limits` explains why the last call gets nothing for that list.
+    reads each bit of a bitmap      800,000 bits        900 million     ends
 
 The way of a script
 -------------------

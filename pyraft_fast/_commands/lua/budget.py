@@ -8,6 +8,10 @@ One PFMERGE has a higher price than an element adds, and giving every element th
 an endless loop run a hundred times as long. So elements also fill an *allowance*, which pays only
 for commands that do a bounded amount of work.
 
+A string has no elements, but a script may walk it bit by bit. So a command at an offset in it
+counts as an element if it gets further than all before it, in either direction. An endless loop
+earns nothing that way while it stays in one place, nor beyond the string's end.
+
 Counting a collection's elements is cheap. Weighing them takes a pass over all of them, which a
 script that pops one job of a million must not pay for. So collections are weighed only once the
 script has received many bytes.
@@ -30,6 +34,7 @@ ELEMENT_ALLOWANCE_STEPS: Final = 4 * BOUNDED_STEPS_MAX
 ELEMENT_MEMORY_BYTES: Final = 512
 BYTE_STEPS: Final = 4
 BYTE_MEMORY_BYTES: Final = 4  # a text, a changed copy, and as much garbage
+WALKED_BYTES_MIN: Final = 256  # the base pays for each bit of a shorter string many times over
 UNWEIGHED_BYTES_MAX: Final = 16 * MIB  # of replies
 
 # The keys that a script has named. The value is true for a collection that has yet to be weighed.
@@ -38,6 +43,26 @@ VisitedKeys = dict[str, bool]
 # mypyc looks an imported name up at each use.
 _PACKED: Final[type] = Packed
 _TREE_NODE: Final[type] = TreeNode
+
+
+class StringWalk:
+    """The range of offsets that a script's commands have reached in one string."""
+
+    def __init__(self, size_bytes: int) -> None:
+        self._end = 8 * size_bytes
+        self._lowest = self._end
+        self._highest = -self._end
+
+    def extend(self, word: str) -> bool:
+        """Note an offset, which may count from the end. Returns whether it widens the range."""
+        digits = word.removeprefix("#")  # BITFIELD counts in fields then
+        if not (len(digits) < 16 and digits.isascii() and digits.removeprefix("-").isdigit()):
+            return False
+        offset = int(digits)
+        if not -self._end <= offset < self._end or self._lowest <= offset <= self._highest:
+            return False
+        self._lowest, self._highest = min(self._lowest, offset), max(self._highest, offset)
+        return True
 
 
 class Budget:
@@ -51,6 +76,8 @@ class Budget:
         # The same for those that the script has left.
         self._left: dict[Store, tuple[VisitedKeys, int]] = {}
         self._moved: set[str] = set()  # names that the script may have filled in any database
+
+        self._walks: dict[str, StringWalk] = {}  # by key, for strings that are long enough to count
 
         self.element_count = 0
         self.steps = 0
@@ -78,6 +105,8 @@ class Budget:
             self._left.clear()
         if len(self._moved) > 0:
             self._moved.clear()
+        if self._walks:
+            self._walks.clear()
 
     def add(self, element_count: int, size_bytes: int) -> None:
         """Allow for work on this much data."""
@@ -105,12 +134,21 @@ class Budget:
             keys[key] = False
         elif kind is str or kind is bytes:
             keys[key] = False
-            self.add(1, StringView(value).size if is_packed else weigh(value))
+            size_bytes = StringView(value).size if is_packed else weigh(value)
+            self.add(1, size_bytes)
+            if size_bytes >= WALKED_BYTES_MIN:
+                self._walks[key] = StringWalk(size_bytes)
         else:
             keys[key] = not self._is_weighing
             if is_packed:
                 value = store.data.peek(key, value, ())
             self.add(1 + count_elements(value), weigh(value) if self._is_weighing else 0)
+
+    def reach(self, key: str, offset: object) -> None:
+        """Count a command that works at an offset in a string, be that in bits or in bytes."""
+        walk = self._walks.get(key)
+        if walk is not None and walk.extend(str(offset)):
+            self.steps += ELEMENT_STEPS
 
     def list_keys(self) -> None:
         """Count the names in the database, for KEYS or SCAN."""
@@ -134,6 +172,9 @@ class Budget:
 
     def follow(self, name: str, words: list[str]) -> None:
         """Keep track of data that a command has put under another name or into another database."""
+        if name != "swapdb" and name != "move" and words[1] in self._walks:
+            walk = self._walks[words[1]]
+            self._walks[words[2]] = walk  # the two names share it, so copies earn nothing more
         if name == "swapdb":
             self._start_weighing()
             for _, keys in self._visited():

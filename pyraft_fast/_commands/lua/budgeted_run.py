@@ -96,6 +96,8 @@ class BudgetedRun(ScriptRun):
         command, budget = self._admit(words), self._budget
         # Keys are counted before the command runs, while they still have the size that it found.
         self._visit_keys(command, words)
+        if 0 < command.offset_place < len(words) and self.level >= rules.STRING_PASSES:
+            budget.reach(words[1], words[command.offset_place])
         self._grant()
 
         if command.edits_at_match and self._matches_near_end(command, words):

@@ -43,6 +43,13 @@ _READER: Final = ScriptCaller(may_write=False)
 # It tells a handler's scope where the key is.
 _USAGE: Final = CommandSpec("memory|usage", source=Source.BUILT_IN, keys=Keys(2, 2, 1), access="")
 _EXACT_INT_MAX: Final = 2**53  # in a Lua number
+# Which word of a command is an offset in the string at its key.
+OFFSET_PLACES: Final = {
+    **dict.fromkeys(["getbit", "setbit", "getrange", "substr", "setrange", "bitcount"], 2),
+    "bitpos": 3,
+    "bitfield": 4,
+    "bitfield_ro": 4,
+}
 _WAIT: Final[type] = Wait  # mypyc looks an imported name up at each use
 
 
@@ -303,6 +310,7 @@ class ScriptCommand:
         self.is_bounded = bool(spec.argument_steps) or spec.price in BOUNDED_PRICES
         self.pads, self.pages = spec.pads, spec.pages
         self.edits_at_match = spec.name in ("lrem", "linsert")
+        self.offset_place = OFFSET_PLACES.get(spec.name, 0)
         self.selects = spec.name == "select"
 
         self.changes_data: bool = self.is_write and spec.group != "pubsub"

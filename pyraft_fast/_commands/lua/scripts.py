@@ -20,7 +20,7 @@ from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
 from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store.repairs import SUSPENDED
-from pyraft_fast._store.rules import NATIVE_LIBRARIES, SCRIPT_BUDGETS
+from pyraft_fast._store.rules import JOURNAL, NATIVE_LIBRARIES, SCRIPT_BUDGETS
 from pyraft_fast._store.script_cache import sha_of
 from pyraft_fast._store.script_limits import BASE_STEPS, record_stop
 from pyraft_fast._store.store import Context, Store
@@ -159,6 +159,12 @@ def run(
         _begin_logged(store, function or sha, subject)
         caller.is_out_of_memory = not allows_oom and store.scripts.full_index == _index_of(store)
 
+    # A script that a handler runs is part of that handler's write.
+    is_undoable = caller.is_logged and store.level >= JOURNAL
+    journal = store.journal
+    is_outermost = is_undoable and not journal.is_open
+    if is_outermost:
+        journal.begin()
     try:
         reply = _engine(store.level).run(sha, text, words, count, caller, function)
     except ReplyError as error:
@@ -169,9 +175,16 @@ def run(
         raise
     finally:
         caller.end()
+        is_stopped = caller.is_runaway or caller.is_too_large
+        if is_outermost and is_stopped:
+            store.undo()
+        elif is_outermost:
+            journal.commit()
+        elif is_undoable and is_stopped:
+            journal.doom(CommandError(f"the handler's {subject} was stopped"))
         if caller.is_logged and caller.is_runaway:
             store.scripts.record_runaway(function or sha, _index_of(store))
-        if caller.is_runaway or caller.is_too_large:
+        if is_stopped:
             _report_stop(store, subject, caller)
 
     if type(reply) is not int and type(reply) is not str and isinstance(reply, _RAFT_EXCEPTION):
@@ -193,12 +206,13 @@ def _report_stop(store: Store, subject: str, caller: ScriptRun) -> None:
         text = f"{subject} was stopped after {caller.steps_max} steps."
     else:
         text = f"{subject} was stopped at {caller.memory_bytes_max // MIB} MiB of memory."
-    if caller.has_written:
+    has_kept_writes = caller.has_written and store.level < JOURNAL
+    if has_kept_writes:
         text += f" Its writes in log entry {_index_of(store)} were kept, so check its keys."
     if caller.is_runaway and store.level >= SCRIPT_BUDGETS:
         text += f" If it is not endless, allow more with CONFIG SET {BASE_STEPS}."
     logger.warning("%s", text)
-    if isinstance(caller, BudgetedRun) and caller.has_written:
+    if isinstance(caller, BudgetedRun) and has_kept_writes:
         record_stop(store.databases, subject, caller.extra_steps)
 
 

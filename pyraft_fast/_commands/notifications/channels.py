@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._base.limits import HELD_MESSAGES_MAX, PATTERN_STEPS_MAX
 from pyraft_fast._native._glob import Glob
+from pyraft_fast._native._keyspace import Journal
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast._store.words import raw
 from pyraft_fast.errors import CommandError
@@ -86,7 +87,8 @@ class DirectBroadcaster(Broadcaster):
 class Channels:
     """A node's listeners, by kind of subscription and name."""
 
-    def __init__(self) -> None:
+    def __init__(self, journal: Journal | None = None) -> None:
+        self._journal = Journal() if journal is None else journal
         self.of: Final[dict[str, dict[str, Listeners]]] = {kind: {} for kind in KINDS}
         self.clients: Final[dict[Any, Any]] = {}  # a `Subscriber` for each subscribed connection
         self.is_current = False  # this node has caught up with the others since it started
@@ -181,8 +183,12 @@ class Channels:
     def publish(self, channel: str, text: object, key: object = None) -> int:
         """Deliver a message, and return the number of matching subscriptions.
 
-        A keyspace event has the `key` that it is about.
+        A keyspace event has the `key` that it is about. The message of a handler or script waits
+        until that has committed, and counts as 0.
         """
+        if self._journal.is_open:
+            self._journal.on_commit(self.publish, channel, text, key)
+            return 0
         if self.held:
             self._hold(channel, text, False, key)
         count = 0
@@ -209,6 +215,9 @@ class Channels:
 
     def publish_sharded(self, channel: str, text: object) -> int:
         """Like `publish`, for sharded channels, which have no patterns."""
+        if self._journal.is_open:
+            self._journal.on_commit(self.publish_sharded, channel, text)
+            return 0
         if self.held:
             self._hold(channel, text, True, None)
         listeners = self.of[SHARDED].get(channel)

@@ -2,11 +2,11 @@
 
 from typing import Any, Final
 
+from pyraft_fast._legacy.commands.undo import put_entries_back
 from pyraft_fast._store import rules
 from pyraft_fast._store.pruning import prune_value
 from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import RedisList
-from pyraft_fast._store.undo import put_entries_back
 from pyraft_fast._store.unstorable import StorableTest, fault_of, snapshot_fault
 
 STRIPPED_VALUE: Final = (

@@ -41,7 +41,7 @@ Modules
     peers.py             remembers which nodes could send a snapshot, and which are stuck
     marker.py            keeps a node that stopped for a difference from starting again
     outcomes.py          compares a replay after a crash with this node's own first run
-    check_scheduler.py   has large containers digested in full, in a later entry
+    check_scheduler.py   below level 12, has large containers digested in full, in a later entry
 
 All of this runs in the serving loop's thread. Only the file of outcomes is synced in another.
 

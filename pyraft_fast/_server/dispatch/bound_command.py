@@ -16,8 +16,8 @@ from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._native._keyspace import DigestedCommand
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.dispatch.command_stats import CommandStats
+from pyraft_fast._store.handler_warnings import HAS_KEPT_CHANGES
 from pyraft_fast._store.targets import SYSTEM_TARGET
-from pyraft_fast._store.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 
@@ -157,8 +157,8 @@ class BoundCommand(Signature):
             failures[self.name] = failures.get(self.name, 0) + 1
             if failures[self.name] == 1 and not is_timer:
                 logger.warning("handler %r failed", self.name, exc_info=error)
-        # A handler's changes stay when it raises. Its wrapper then marks the exception, so that the
-        # caller's error can say so.
+        # Below level 12, a handler's changes stay when it raises. Its wrapper then marks the
+        # exception, so that the caller's error can say so.
         has_changes = vars(error).pop(HAS_KEPT_CHANGES, False)
         failure = failure_of_handler(self.name, error, has_changes)
         if is_own:

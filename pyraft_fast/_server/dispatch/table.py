@@ -65,7 +65,7 @@ from pyraft_fast._store import agreement
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.copies import copy_other
 from pyraft_fast._store.databases import name_in
-from pyraft_fast._store.handler_warnings import OTHER_DATABASE
+from pyraft_fast._store.mistakes import OTHER_DATABASE
 from pyraft_fast._store.rules import GROUPED_HANDLERS, SCOPED_KEYS
 from pyraft_fast._store.selection import within
 from pyraft_fast._store.targets import (
@@ -246,11 +246,12 @@ class DispatchTable:
         if target == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
 
-        # The client has selected another database, but this handler will work in database 0. We
-        # warn of that, unless its author has stated which database it should use.
+        # The client has selected another database, but this handler will work in database 0. That
+        # may be another application's, so its author must have stated which one it should use.
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
         if is_unstated and not spec.is_wrapper and target != NOWHERE and database_of(target):
-            self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, database_of(target))
+            error = CommandError(OTHER_DATABASE.format(database_of(target)))
+            return self._refusing(spec.name, error)
 
         command = self._for_calls(spec, target if spec.follows_select else worker)
         if len(spelling) <= SPELLING_CHARS_MAX:

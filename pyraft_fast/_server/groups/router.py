@@ -346,6 +346,8 @@ class Router:
         if not keys or name == ONCE:
             return run(node, words)
 
+        for key in keys:  # an undo takes back what we record here
+            self.store.journal.on_undo(touched.touch, key)
         given = list(words)
         try:
             result = run(node, words)

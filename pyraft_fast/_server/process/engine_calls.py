@@ -27,7 +27,7 @@ from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.machine_call import copy_command
 from pyraft_fast._commands.spec import Source
-from pyraft_fast._native._keyspace import MACHINE_ADVICE
+from pyraft_fast._native._keyspace import MACHINE_ADVICE, run_built_in
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
@@ -35,10 +35,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.serving_thread import ServingThread
 from pyraft_fast._store.copies import handed_out
-from pyraft_fast._store.handler_warnings import (
-    INNER_WRITE,
-    MACHINES_INNER_WRITE,
-)
+from pyraft_fast._store.mistakes import INNER_WRITE, MACHINES_INNER_WRITE, InnerWrite
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.future import Future
@@ -241,17 +238,20 @@ class EngineCalls:
             run = command.perform
             if scope is not None and command.spec.source is not Source.HANDLER:
                 run = partial(run_in_scope, self._host, scope, False, run)
-            value = decode_raw(run(self._host, call.words))
+            if command.spec.is_built_in:
+                value = decode_raw(run_built_in(run, (self._host, call.words), {}))
+            else:
+                value = decode_raw(run(self._host, call.words))
             # Copy the result, so that the handler cannot change stored data through it. Old
             # agreement levels did not, and their logs must replay as they ran.
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.in_machine_write():
-            self._warn_of_refusal(MACHINES_INNER_WRITE, command.name)
+            self._raise_refusal(MACHINES_INNER_WRITE, command.name)
             call.finish(
                 CommandError(f"a machine's write cannot send {command.name!r}: {MACHINE_ADVICE}")
             )
         elif not (service.front.reader.alone and self._thread.in_loop()):
-            self._warn_of_refusal(INNER_WRITE, command.name)
+            self._raise_refusal(INNER_WRITE, command.name)
             call.finish(
                 CommandError(
                     f"a handler cannot send {command.name!r} through the log of its own node; call "
@@ -263,10 +263,13 @@ class EngineCalls:
         else:
             service.call(call)
 
-    def _warn_of_refusal(self, warning: str, command: str) -> None:
-        """Log a refused write. `node.request` returns errors, so a handler may overlook one."""
+    def _raise_refusal(self, mistake: str, command: str) -> None:
+        """Raise for a refused write, since a handler could overlook an error that is returned.
+
+        The entries of older levels get the error as their result instead.
+        """
         store = self._host.store
-        store.databases.warnings.warn(store.tracker.handler, warning, command)
+        store.databases.warnings.refuse(store.tracker.handler, InnerWrite, mistake, command)
 
     def _dispatch_calls(self) -> None:
         """In the serving thread: start the calls that other threads have queued."""

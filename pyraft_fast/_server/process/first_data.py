@@ -15,8 +15,10 @@ from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._config.settings import INITIAL_VALUES, Settings
+from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._server.process.restore import has_log, pyraft_items, restored, write_first
 from pyraft_fast._storage import names, pyraft_files
+from pyraft_fast._store import rules
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.value_check import writing
@@ -90,8 +92,9 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
 def _replay(node: ReplayingNode, path: str) -> None:
     """Load a snapshot of pyraft, and run the writes that follow it through today's handlers."""
     node.store.clear()
-    # `clear` has reset the level. The handlers are to run with this release's behaviour.
-    node.store.agree(Agreement(level=LEVEL))
+    # `clear` has reset the level. pyraft has acknowledged these writes and kept the changes of
+    # those that failed. So they run at the last level that neither undoes nor refuses them.
+    node.store.agree(Agreement(level=rules.JOURNAL - 1))
     found = pyraft_files.read(path)
     for item in pyraft_items(path, found):
         node.store.load_item(*item)
@@ -99,6 +102,7 @@ def _replay(node: ReplayingNode, path: str) -> None:
     # `seconds` is the write's Unix time, and `offset` selects its handler table.
     for index, seconds, offset, words in pyraft_files.writes_after(path, found.meta):
         node.store.begin(round(seconds * 1000))
+        begin_entry(node.store.level)
         try:
             # These concern the old cluster's nodes, and not its data.
             if words[0].lower() not in ("add_node", "del_node", "shutdown"):
@@ -112,3 +116,7 @@ def _replay(node: ReplayingNode, path: str) -> None:
                 function(node, words)
         except Exception as error:  # pyraft logs failing commands too
             node.log_warn(f"entry {index} of pyraft's log, {words[0]!r:.100}, failed: {error}")
+        finally:
+            end_entry()
+    node.store.databases.finish_checks()
+    node.store.agree(Agreement(level=LEVEL))

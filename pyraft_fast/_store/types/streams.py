@@ -52,7 +52,7 @@ class Delivery:
 class ConsumerGroup:
     """A consumer group, which distributes the entries after `last_id` among its consumers."""
 
-    __slots__ = ("consumers", "deliveries", "last_id", "pending", "read")
+    __slots__ = ("consumers", "deliveries", "last_id", "pending", "read", "replaced")
 
     def __init__(self, last_id: int, read: int) -> None:
         self.last_id = last_id
@@ -60,9 +60,20 @@ class ConsumerGroup:
         self.consumers: dict[str, Consumer] = {}
         self.deliveries: dict[int, Delivery] = {}
         self.pending = Blocks()  # the keys of `deliveries`, sorted
+        # For an undo: the first old state of each delivery that has changed, or None for a new one.
+        self.replaced: dict[int, Delivery | None] | None = None
+
+    def _save(self, replaced: dict[int, Delivery | None], entry_id: int) -> None:
+        if entry_id not in replaced:
+            known = self.deliveries.get(entry_id)
+            replaced[entry_id] = (
+                None if known is None else Delivery(known.consumer, known.time_ms, known.count)
+            )
 
     def deliver(self, entry_id: int, consumer: Consumer, time_ms: int, count: int) -> None:
         """Make an entry pending for this consumer, taking it from any previous one."""
+        if self.replaced is not None:
+            self._save(self.replaced, entry_id)
         known = self.deliveries.get(entry_id)
         if known is None:
             self.deliveries[entry_id] = Delivery(consumer, time_ms, count)
@@ -77,6 +88,8 @@ class ConsumerGroup:
 
     def settle(self, entry_id: int) -> bool:
         """Remove an entry from the pending list, and return whether it was pending."""
+        if self.replaced is not None:
+            self._save(self.replaced, entry_id)
         known = self.deliveries.pop(entry_id, None)
         if known is None:
             return False
@@ -88,10 +101,34 @@ class ConsumerGroup:
         """Remove a consumer and its pending entries, and return how many it had."""
         ids = consumer.pending.between(0)
         for entry_id in ids:
+            if self.replaced is not None:
+                self._save(self.replaced, entry_id)
             del self.deliveries[entry_id]
             self.pending.discard(entry_id)
         del self.consumers[consumer.name]
         return len(ids)
+
+    def begin_undo(self) -> tuple[Any, ...]:
+        """Return what `restore` needs. It follows the deliveries until `end_undo`."""
+        self.replaced = {}
+        consumers = [(one, one.seen_ms, one.active_ms) for one in self.consumers.values()]
+        return self.last_id, self.read, consumers, self.replaced
+
+    def end_undo(self) -> None:
+        self.replaced = None
+
+    def restore(self, saved: tuple[Any, ...]) -> None:
+        """Go back to the state at `begin_undo`."""
+        self.last_id, self.read, consumers, replaced = saved
+        self.consumers = {}
+        for consumer, seen_ms, active_ms in consumers:
+            consumer.seen_ms, consumer.active_ms = seen_ms, active_ms
+            self.consumers[consumer.name] = consumer
+        for entry_id, old in replaced.items():
+            self.settle(entry_id)
+            if old is not None:
+                old.consumer.pending.discard(entry_id)  # `remove` leaves a consumer's own ids
+                self.deliver(entry_id, old.consumer, old.time_ms, old.count)
 
     def copy(self) -> ConsumerGroup:
         """A copy."""
@@ -105,6 +142,25 @@ class ConsumerGroup:
         return twin
 
 
+class SavedStream:
+    """What the journal keeps of a stream. Its size depends on the groups that commands use."""
+
+    __slots__ = ("by_name", "groups", "mark", "numbers")
+
+    def __init__(
+        self, mark: list[Any], numbers: tuple[int, ...], by_name: dict[str, ConsumerGroup]
+    ) -> None:
+        self.mark = mark
+        self.numbers = numbers
+        self.by_name = by_name
+        self.groups: list[tuple[ConsumerGroup, tuple[Any, ...]]] = []
+
+    def add_group(self, group: ConsumerGroup) -> None:
+        """Call this before a command changes one of the stream's groups."""
+        if group.replaced is None:
+            self.groups.append((group, group.begin_undo()))
+
+
 class Stream:
     """Entries by id, and groups by name."""
 
@@ -116,6 +172,7 @@ class Stream:
         "free_entries",
         "groups",
         "last_id",
+        "saved",
         "trail",
     )  # fmt: skip
 
@@ -127,6 +184,7 @@ class Stream:
         self.deleted_id = 0  # the highest id deleted; trimming does not count
         self.groups: dict[str, ConsumerGroup] = {}
         self.trail = 0  # a running hash of changes that the length and ends do not reveal
+        self.saved: SavedStream | None = None  # while a handler or script may change it
 
     def __len__(self) -> int:
         return self.entries.size
@@ -236,6 +294,35 @@ class Stream:
                 break
             group.read, group.last_id = self.count_up_to(entry[0]), entry[0]
         group.last_id = entries[-1][0]
+
+    # For the journal
+
+    def begin_undo(self) -> bool:
+        """Begin to keep what `restore` needs. Returns False if that has begun already."""
+        if self.saved is not None:
+            return False
+        space = self.free_entries, self.free_bytes
+        numbers = *space, self.last_id, self.added, self.deleted_id, self.trail
+        self.saved = SavedStream(self.entries.mark(), numbers, self.groups.copy())
+        return True
+
+    def end_undo(self) -> SavedStream | None:
+        """Stop, and return the argument for `restore`."""
+        saved, self.saved = self.saved, None
+        self.entries.unmark()
+        if saved is not None:
+            for group, _ in saved.groups:
+                group.end_undo()
+        return saved
+
+    def restore(self, saved: SavedStream) -> None:
+        """Go back to the state at `begin_undo`."""
+        self.entries.rewind(saved.mark)
+        self.free_entries, self.free_bytes = saved.numbers[:2]
+        self.last_id, self.added, self.deleted_id, self.trail = saved.numbers[2:]
+        self.groups = saved.by_name
+        for group, state in saved.groups:
+            group.restore(state)
 
     def copy(self) -> Stream:
         """A copy, with its groups."""

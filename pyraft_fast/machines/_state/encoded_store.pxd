@@ -29,4 +29,5 @@ cdef class EncodedStore(WriteSet):
     @cython.locals(data=object, stored_deadlines=object)
     cdef _write(self, store)
     cdef _report(self)
+    cdef _update_views(self, names)
     cpdef touched(self, names)

@@ -213,13 +213,35 @@ class EncodedStore(WriteSet):
 
     def _report(self) -> None:
         """Tell the derived views, the change feed and blocked callers about the changes."""
-        for derived in self.derived_views:
-            derived.update(self.changes)
+        self._update_views(self.changes)
         # The feed's readers need the items' types, which a bare `EncodedStore` does not know.
         has_types = type(self) is not EncodedStore
         if has_types and self.transaction.feed is not None:
-            self.transaction.feed.changed(self)
+            journal = self.store.journal
+            if journal.is_open:
+                changes = dict(self.changes), dict(self.deadlines), set(self.removed)
+                journal.on_commit(self.report_again, *changes)
+            else:
+                self.transaction.feed.changed(self)
         self.touched(self.changes)
+
+    def _update_views(self, names: Any) -> None:
+        journal = self.store.journal
+        for derived in self.derived_views:
+            derived.update(names)
+            if journal.is_open:
+                journal.on_undo(derived.update, list(names))
+
+    def report_again(self, changes: Any, deadlines: Any, removed: Any) -> None:
+        """Show the feed the changes of a write, now that the handler which called it has ended."""
+        self.changes.update(changes)
+        self.deadlines.update(deadlines)
+        self.removed.update(removed)
+        try:
+            feed: Any = self.transaction.feed
+            feed.changed(self)
+        finally:
+            self.forget()
 
     def touched(self, names: Iterable[str]) -> None:
         """Wake the callers that wait for one of these items, or for any change to the machine."""
@@ -232,8 +254,7 @@ class EncodedStore(WriteSet):
 
     def expired(self, name: str) -> None:
         """Report an expired item to the derived views, the change feed and blocked callers."""
-        for derived in self.derived_views:
-            derived.update((name,))
+        self._update_views((name,))
         if self.transaction.feed is not None:
-            self.transaction.feed.expired(self, name)
+            self.store.journal.on_commit(self.transaction.feed.expired, self, name)
         self.touched((name,))

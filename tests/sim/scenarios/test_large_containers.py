@@ -1,4 +1,4 @@
-"""A handler's mistake deep in a large container is found a little later, and nothing else is."""
+"""At level 11, a handler's mistake deep in a large container is found a little later."""
 
 import enum
 import re
@@ -8,6 +8,7 @@ import pytest
 from pyraft_fast import raft
 from pyraft_fast._server.digests import check_scheduler
 from pyraft_fast._server.snapshots.replay_cost import ReplayCost
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store import full_checks
 from tests.sim.cluster import Cluster
 
@@ -49,6 +50,12 @@ def read_flat(node, words):
 def prepare(node):
     for handler in (fill, put, put_flat, read_flat):
         node.worker.handler[handler.__name__] = [handler, "we", 0, 3]
+
+
+@pytest.fixture(autouse=True)
+def level_11(monkeypatch):
+    """Later levels check all of a write at once."""
+    monkeypatch.setattr(negotiator, "LEVEL", 11)
 
 
 @pytest.fixture

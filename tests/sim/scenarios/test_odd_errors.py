@@ -142,7 +142,7 @@ class OwnTryAgain(RaftException):
 
 @pytest.mark.parametrize("error", [TryAgain, OwnTryAgain])
 @pytest.mark.parametrize("is_raised", [True, False])
-def test_a_handler_that_has_changed_data_is_not_retried(
+def test_a_handler_that_asks_for_a_retry_has_changed_nothing(
     is_raised: bool, error: type[RaftException]
 ) -> None:
     def book(node: RaftNode, words: list[str]) -> Any:
@@ -157,5 +157,5 @@ def test_a_handler_that_has_changed_data_is_not_retried(
         assert client.send("book").error == "TRYAGAIN no van"
         once = "raft.once", "session", 1, client.call("raft.clock") + 9000, "book", "ann"
         for _ in range(2):
-            assert client.send(*once).error.startswith("ERR the handler has changed data")
-        assert client.call("lrange", "bills", 0, -1) == ["old", "ann"]
+            assert client.send(*once).error == "TRYAGAIN no van"
+        assert client.call("lrange", "bills", 0, -1) == ["old"]

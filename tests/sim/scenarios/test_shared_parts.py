@@ -1,8 +1,9 @@
-"""A snapshot that falls between a handler and its full check does not make a node differ."""
+"""At level 11, a snapshot between a handler and its full check does not make a node differ."""
 
 import pytest
 
 from pyraft_fast import raft
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store import rules
 from pyraft_fast._store.codes import ALIAS, freeze
 from tests.sim.cluster import Cluster
@@ -48,6 +49,12 @@ def write(node, words):
 
 def prepare(node):
     node.worker.handler["write"] = [write, "we", 1, 1]
+
+
+@pytest.fixture(autouse=True)
+def level_11(monkeypatch):
+    """Later levels check all of a write at once."""
+    monkeypatch.setattr(negotiator, "LEVEL", 11)
 
 
 @pytest.fixture

@@ -1,11 +1,27 @@
 """The base of a script's budget, and the record of stops, belong to the cluster."""
 
+import pytest
+
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.script_cache import sha_of
 
 SLOW = "redis.call('incr', 'begun') for _ = 1, 3e5 do end return redis.call('incr', 'done')"
 
 
-def test_an_operator_sees_a_stop_and_allows_more_steps(cluster):
+def test_a_stopped_script_has_changed_nothing(cluster):
+    client = cluster.client()
+    client.call("config", "set", "raft-script-steps", 200_000)
+    assert "after 200000 steps" in client.send("eval", SLOW, 0).error
+    assert client.call("exists", "begun") == 0
+    assert "raft_scripts_stopped:\r\n" in client.call("info", "raft")
+
+
+@pytest.fixture
+def level_11(monkeypatch):
+    monkeypatch.setattr(negotiator, "LEVEL", 11)
+
+
+def test_at_level_11_an_operator_sees_a_stop_and_allows_more_steps(level_11, cluster):
     client, other = cluster.client(cluster.follower()), cluster.leader()
     assert "between" in client.send("config", "set", "raft-script-steps", 0).error
     client.call("config", "set", "raft-script-steps", 200_000)

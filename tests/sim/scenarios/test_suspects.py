@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.repairs import RESUME
 from tests.sim.cluster import Cluster, Node
 
@@ -106,7 +107,11 @@ def test_different_handlers_do_not_cost_a_node_either() -> None:
         assert differ(cluster, node, "heard") == ["heard"]
 
 
-def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair() -> None:
+def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(negotiator, "LEVEL", 11)  # later levels refuse such a value
+
     def slip(node: Any, words: Any) -> None:
         node.data.setdefault("sailings", {str(at): {"day": 1} for at in range(1100)})
         if words[1:]:

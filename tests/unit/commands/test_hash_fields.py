@@ -213,13 +213,13 @@ def test_handler_may_change_the_hash_in_place(node: FakeNode) -> None:
     def change(data: Any) -> None:
         fields = data["h"]
         del fields["dated"]
-        fields.update(brief=(1, 2), dated="anew")
+        fields.update(lasting=(1, 2), dated="anew")
         data["h"] = fields
 
     handle(node, change)
     for one in (node, restarted(node)):
         assert run(one, "hpttl h fields 2 brief dated") == [1000, -1]
-        assert one.data["h"]["brief"] == (1, 2)
+        assert one.data["h"]["lasting"] == (1, 2)
 
 
 def test_handler_that_is_rolled_back_leaves_the_old_deadlines(node: FakeNode) -> None:
@@ -237,7 +237,7 @@ def test_handler_that_is_rolled_back_leaves_the_old_deadlines(node: FakeNode) ->
 
 @pytest.mark.parametrize(
     "place",
-    [copy.copy, copy.deepcopy, lambda fields: [fields]],
+    [copy.copy, copy.deepcopy, lambda fields: fields.clear() or [fields]],
     ids=["copied", "deeply copied", "nested"],
 )
 def test_hash_that_a_handler_stores_elsewhere_is_a_plain_dict(node: FakeNode, place: Any) -> None:
@@ -247,11 +247,12 @@ def test_hash_that_a_handler_stores_elsewhere_is_a_plain_dict(node: FakeNode, pl
     assert type(stored[0] if type(stored) is list else stored) is dict
 
 
-def test_hash_that_a_handler_moves_stays_the_held_one_without_deadlines(node: FakeNode) -> None:
+def test_hash_that_a_handler_moves_loses_its_deadlines_at_level_11(node: FakeNode) -> None:
     def move(data: Any) -> None:
         fields = data["g"] = data.pop("h")
         fields["new"] = "4"
 
+    node.store.agree(Agreement(11))
     handle(node, move)
     assert run(node, "httl g fields 3 brief dated new") == [-1, -1, -1]
 

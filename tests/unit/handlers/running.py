@@ -1,11 +1,13 @@
 """Runs a few lines of Python as a handler on a test cluster."""
 
 from contextlib import contextmanager
+from unittest.mock import patch
 
 import pytest
 
 from pyraft_fast._commands.call_context import CallContext
 from pyraft_fast._native._keyspace import ReadHandler
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.copies import copy_other
 from pyraft_fast.testing import Cluster
 
@@ -18,6 +20,14 @@ from fractions import Fraction
 from uuid import UUID
 from zoneinfo import ZoneInfo
 """
+
+
+@contextmanager
+def running_at(level, **constants):
+    """Like `running`, for a cluster that stays at an older level."""
+    with patch.object(negotiator, "LEVEL", level), running(**constants) as cluster:
+        assert cluster.node.store.level == level
+        yield cluster
 
 
 @contextmanager

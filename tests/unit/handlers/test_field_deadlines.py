@@ -1,5 +1,7 @@
 """What a handler does to a hash whose fields expire, and to a list that SORT overwrites."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from tests.unit.handlers.running import NOT_COMPARED
@@ -23,12 +25,14 @@ def test_an_answer_does_not_end_a_fields_deadline(cluster, answer):
 
 
 @pytest.mark.parametrize(
-    ("statement", "warns"),
+    ("statement", "is_refused"),
     [
         ("seats['held'] = 'sold'", True),
         ("seats.update(held='sold')", True),
         ("node.call('incr', 'sales'); seats['held'] = 'sold'", True),
         ("seats['held'] = 'sold'; node.call('hincrby', 'show', 'sales', 1)", True),
+        ("seats['held'] = seats['held']", True),
+        ("seats['held'] = 'sold'; node.call('hexpire', 'show', 9, 'fields', 1, 'held')", False),
         ("seats['free'] = 'sold'", False),
         ("del seats['held']; seats['held'] = 'sold'", False),
         ("node.call('hincrby', 'show', 'held', 1)", False),
@@ -37,11 +41,11 @@ def test_an_answer_does_not_end_a_fields_deadline(cluster, answer):
         ("seats['held'] = 'sold'; node.call('hpersist', 'show', 'fields', 1, 'held')", False),
     ],
 )
-def test_an_assignment_that_keeps_a_fields_deadline_is_warned_of(cluster, caplog, statement, warns):
+def test_an_assignment_that_keeps_a_fields_deadline_is_refused(cluster, statement, is_refused):
     cluster.command("hset", "show", "free", "")
     cluster.command("hsetex", "show", "ex", 60, "fields", 1, "held", 1)
-    cluster.write(f"seats = data['show']; {statement}")
-    assert ("so the new value expires too" in caplog.text) == warns
+    with pytest.raises(RuntimeError, match="has a deadline") if is_refused else nullcontext():
+        cluster.write(f"seats = data['show']; {statement}")
 
 
 @pytest.mark.parametrize("count", [3, 3000])

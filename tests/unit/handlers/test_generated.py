@@ -33,15 +33,6 @@ def spoil(node, words):
             item.clear()
 
 
-def finish_checks(cluster):
-    """In a large container, a shared part is copied only by the later check."""
-    for _ in range(10):
-        if not cluster.node.store.tracker.stored.unchecked:
-            return
-        cluster.pass_time(1)
-    pytest.fail("the large containers are not checked")
-
-
 @pytest.mark.parametrize("seed", sample(6, range(200)))
 def test_handlers_agree_with_plain_python(seed):
     """The oracle is `PlainNode`, which runs the same generated handlers on plain Python objects.
@@ -61,8 +52,6 @@ def test_handlers_agree_with_plain_python(seed):
                 plain.call(*words)
 
             assert cluster.send("run", number) == plain.run(handlers[number]), source
-            if "node.data['record']" in source:
-                finish_checks(cluster)
 
             cluster.send("spoil", rng.choice(LISTS))
             if rng.random() < 0.05:

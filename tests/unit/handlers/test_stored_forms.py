@@ -1,7 +1,6 @@
 """The form in which a container is stored must not silently change what a handler does."""
 
 from contextlib import nullcontext, suppress
-from enum import Enum
 
 import pytest
 
@@ -78,35 +77,22 @@ def test_assigning_a_container_over_its_replacement_is_an_error(cluster, value, 
 
 
 @pytest.mark.parametrize(
-    ("move", "warns"),
+    ("move", "is_refused"),
     [
         ("data['new'] = data['old']; del data['old']", True),
         ("data['new'] = data.pop('old')", True),
         ("data.update(new=data['old'])", True),
         ("data.setdefault('new', data['old'])", True),
-        ("del data['old']['a']; data['new'] = data['old']", True),
+        ("data['new'] = [data['old']]", True),
+        ("del data['old']['a']; data['new'] = data['old']", False),
         ("del data['old']['a']; data['new'] = data.pop('old')", False),
         ("data['old'] = data['old']", False),
         ("data['new'] = dict(data['old'])", False),
         ("node.call('rename', 'old', 'new')", False),
     ],
 )
-def test_a_hash_that_is_copied_or_loses_its_deadlines_is_reported(cluster, caplog, move, warns):
+def test_a_hash_cannot_lose_its_deadlines_by_an_assignment(cluster, move, is_refused):
     cluster.send("hset", "old", "a", 1, "b", 2)
     cluster.send("hexpire", "old", 600, "fields", 1, "a")
-    cluster.write(move)
-    assert ("handler 'write' assigned a hash" in caplog.text) == warns
-
-
-class State(str, Enum):
-    PAID = "paid"
-
-
-@pytest.mark.parametrize(("count", "warns"), [(1000, False), (1100, True)])
-def test_a_member_of_an_enum_that_outlasts_its_handler_is_reported(caplog, count, warns):
-    with running(State=State) as cluster:
-        cluster.write(f"data['orders'] = [dict(state='new') for _ in range({count})]")
-        cluster.write("data['orders'][5]['state'] = State.PAID")
-        cluster.pass_time(2)
-        assert cluster.get("str(data['orders'][5]['state'])") == "paid"
-    assert ("key 'orders', which held a member of an enum" in caplog.text) == warns
+    with pytest.raises(RuntimeError, match="lose their deadlines") if is_refused else nullcontext():
+        cluster.write(move)

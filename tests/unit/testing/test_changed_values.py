@@ -66,12 +66,11 @@ def test_an_answer_that_loses_its_type_is_logged(shop, caplog):
     assert "total" in first and "pay" in second
 
 
-def test_a_tuple_that_becomes_a_list_is_logged(shop, caplog):
+def test_a_tuple_that_would_become_a_list_is_refused(shop):
     assert shop.node.request("look", (1, 2)) == "tuple"
     assert shop.node.request("kind", [1, 2]) == "list"
-    assert "tuple" not in caplog.text
-    assert shop.node.request("kind", (1, 2)) == "list"
-    assert "tuple(words[1])" in caplog.text
+    with pytest.raises(TypeError, match=r"tuple\(words\[1\]\)"):
+        shop.node.request("kind", (1, 2))
 
 
 def test_a_test_is_warned_of_an_answer_that_no_client_can_get(shop):
@@ -92,10 +91,9 @@ def test_a_test_is_warned_of_a_field_that_clients_get_as_ok(recwarn):
             cluster.command("same", {"users": [{"active": True}]})
 
 
-@pytest.mark.parametrize(("size", "is_left"), [(5, False), (200, True)])
-def test_a_refused_record_is_logged_if_it_stays(shop, caplog, size, is_left):
+@pytest.mark.parametrize("size", [5, 200])
+def test_a_refused_record_does_not_stay(shop, size):
     shop.command("fill", size)
     with pytest.raises(HandlerError, match="Fraction cannot be stored"):
         shop.command("note")
-    assert len(shop.node.data["history"]) == size + is_left
-    assert ("make snapshots and backups fail" in caplog.text) == is_left
+    assert len(shop.node.data["history"]) == size

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.handlers.databases import database_0
 from pyraft_fast._server.clients.features.watches import ClientWatches
 from pyraft_fast._store.types import RedisSet
 from tests.support.samples import sample
@@ -162,7 +163,7 @@ def test_handlers_of_a_program_work_in_database_0(tmp_path: Path) -> None:
         return len(node.data)
 
     node = FakeNode(tmp_path)
-    node.worker.handler["put"] = [put, "w", 2, 2]
+    node.worker.handler["put"] = [database_0(put), "w", 2, 2]
     node.engine.start()
     try:
         with node.client() as client:

@@ -38,7 +38,7 @@ def test_an_inner_true_is_warned_of_once_and_the_advice_works(decorate, caplog):
         assert caplog.text.count("raft.with_booleans(answer)") == 1
 
 
-def test_assigning_the_same_bool_removes_a_deadline():
+def test_assigning_the_same_bool_over_a_deadline_is_refused():
     @raft.write_handler
     def ban(node, key: raft.Key):
         node.data[key] = True
@@ -46,5 +46,5 @@ def test_assigning_the_same_bool_removes_a_deadline():
     with Cluster(handlers=[ban], nodes=1) as cluster:
         cluster.send("ban", "ann")
         cluster.send("expire", "ann", 60)
-        cluster.send("ban", "ann")
-        assert cluster.send("ttl", "ann") == -1
+        with pytest.raises(RuntimeError, match="has a deadline"):
+            cluster.send("ban", "ann")

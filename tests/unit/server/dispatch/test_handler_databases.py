@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -88,16 +89,19 @@ def test_a_handler_waits_for_a_key_of_its_database(node: RaftNode, client: Any) 
 
 
 @pytest.mark.parametrize("is_stated", [False, True])
-def test_other_handlers_stay_in_database_0(node: RaftNode, caplog: Any, is_stated: bool) -> None:
+def test_other_handlers_must_state_that_they_stay_in_database_0(
+    node: RaftNode, is_stated: bool
+) -> None:
     def put(node: Any, words: list[str]) -> None:
         node.data[words[1]] = 1
 
     node.worker.handler["put"] = [raft.database_0(put) if is_stated else put, "we", 1, 1]
     for number in (1, 2):
         with Client(f"127.0.0.1:{node.engine.port}", database=number) as client:
-            client.command("put", str(number))
-    assert [*node.data] == ["1", "2"]
-    assert caplog.text.count("'put' was called by a client in database") == (not is_stated)
+            refusal = pytest.raises(raft.RaftException, match=f"has selected database {number}")
+            with nullcontext() if is_stated else refusal:
+                client.command("put", str(number))
+    assert [*node.data] == ["1", "2"] * is_stated
 
 
 def test_only_the_callers_database_counts_as_other_code() -> None:

@@ -21,6 +21,7 @@ from tests.unit.ready.started import started
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[RaftNode]:
     with started(tmp_path) as node:
+        node.call("raft.upgrade")
         yield node
 
 
@@ -49,16 +50,7 @@ def test_set_is_checked_like_an_assignment(node: RaftNode) -> None:
     assert node.data["k"] == "1" and "k" in node.ttl
 
 
-def test_each_handler_is_warned_once_about_a_dropped_deadline(node: RaftNode, caplog: Any) -> None:
-    for name in ("one", "one", "two"):
-        node.request("set", "k", "1", "ex", 100)
-        run(node, lambda: node.data.update(k=2), name)
-        assert "k" not in node.ttl
-    assert [line.split("'")[1] for line in warnings(caplog)] == ["one", "two"]
-    assert "keep_expiry=True" in caplog.text
-
-
-def test_a_handler_that_settles_the_deadline_is_not_warned(node: RaftNode, caplog: Any) -> None:
+def test_a_handler_that_settles_the_deadline_is_not_refused(node: RaftNode, caplog: Any) -> None:
     for settle in (node.clear_ttl, node.data.pop, lambda key: node.set_ttl(key, node.now() + 9)):
         node.request("set", "k", "1", "ex", 100)
         run(node, lambda settle=settle: node.data.update(k=2) or settle("k"))
@@ -69,33 +61,6 @@ def test_a_handler_that_settles_the_deadline_is_not_warned(node: RaftNode, caplo
     assert warnings(caplog) == []
 
 
-def test_a_duration_in_place_of_a_deadline_is_pointed_out(node: RaftNode, caplog: Any) -> None:
-    node.request("set", "k", "1")
-    run(node, lambda: node.set_ttl("k", 60))
-    assert node.request("get", "k") is None
-    (warning,) = warnings(caplog)
-    assert "'try'" in warning and warning.endswith("node.set_ttl(key, node.now() + 60)")
-
-
-def test_an_error_says_whether_changes_were_kept(node: RaftNode) -> None:
-    error = KeyError("bob")
-
-    def transfer(node: RaftNode, words: list[str]) -> None:
-        node.data["log"].extend(words[1:])
-        raise error
-
-    node.request("rpush", "log", "opened")
-    node.worker.handler["transfer"] = [transfer, "we", 0, 0]
-    plain = "ERR handler 'transfer' failed: KeyError: 'bob'"
-    with pytest.raises(KeyError) as caught:
-        node.request("transfer", "debit", strict=True)
-    assert caught.value.wire() == f"{plain}; the changes that it had made were kept"
-    assert caught.value.__notes__[0].endswith("were kept")
-    assert node.request("transfer").wire() == plain
-    assert "kept" not in run(node, lambda: node.data["log"].append({1})).wire()
-    assert "kept" in run(node, lambda: [node.data["log"].append({1}), node.data.update(k=1)]).wire()
-
-
 def test_an_error_of_the_author_keeps_its_text(node: RaftNode, caplog: Any) -> None:
     def count_and_refuse() -> RaftException:
         node.data["failures"] = 1
@@ -104,17 +69,17 @@ def test_an_error_of_the_author_keeps_its_text(node: RaftNode, caplog: Any) -> N
     def count_and_raise() -> None:
         raise count_and_refuse()
 
-    assert (run(node, count_and_refuse).wire(), warnings(caplog)) == ("ERR wrong password", [])
     assert run(node, count_and_raise).wire() == "ERR wrong password"
-    assert "'try' raised RaftException after it had changed data" in caplog.text
+    assert "failures" not in node.data
+    assert (run(node, count_and_refuse).wire(), warnings(caplog)) == ("ERR wrong password", [])
+    assert "failures" in node.data
 
 
 @pytest.mark.parametrize("flags", ["we", "r"])
-def test_a_refused_inner_write_is_logged(node: RaftNode, caplog: Any, flags: str) -> None:
-    for _ in range(2):
-        run(node, lambda: bool(node.request("rpush", "jobs", "a")), "order", flags)
-    (warning,) = warnings(caplog)
-    assert "'order'" in warning and "node.call('rpush', ...)" in warning
+def test_a_refused_inner_write_raises(node: RaftNode, flags: str) -> None:
+    for send in (node.request, node.request_async):
+        error = run(node, lambda send=send: bool(send("rpush", "jobs", "a")), "order", flags)
+        assert isinstance(error, RaftException) and "node.call('rpush', ...)" in str(error)
     assert run(node, lambda: node.call("rpush", "jobs", "a")) == 1
 
 
@@ -167,6 +132,8 @@ def test_the_handlers_of_the_manual_work_without_warnings(node: RaftNode, caplog
         node.worker.handler[name] = program[name]
     node.request("mset", "ann", "50", "bob", "0")
     assert [bool(node.request("transfer", "ann", to, "30")) for to in ("bbo", "bob")] == [0, 1]
+    assert (node.data["ann"], node.data["bob"]) == (20, 30)
+    caplog.clear()  # of the KeyError
     assert [node.request("attempt", "cem") for _ in range(2)] == [1, 2] and "cem" in node.ttl
     assert node.call("order", "cart", "pen", 3) == 1 and node.call("zscore", "cart", "pen") == 3
     assert warnings(caplog) == []

@@ -5,6 +5,7 @@ import inspect
 import random
 import re
 import runpy
+from contextlib import nullcontext
 from decimal import Decimal
 
 import pytest
@@ -128,11 +129,9 @@ def test_calls_and_direct_changes_mix():
         node.data["jobs"].append("c")
         node.data["copy"] = node.call("lrange", "jobs", 0, -1)
         node.call("lpop", "jobs")
-        node.data["wrong"] = {1}
 
     with run(body) as cluster:
-        with pytest.raises(TypeError, match="cannot be stored"):
-            cluster.send("run")
+        cluster.send("run")
         cluster.restart()
         assert cluster.send("lrange", "copy", 0, -1) == ["a", "b", "c"]
         assert cluster.send("lrange", "jobs", 0, -1) == ["b", "c"]
@@ -214,13 +213,15 @@ def test_calls_go_to_the_database_of_their_handler_until_it_selects_another():
         assert keys == [[], ["here"], ["there"]]
 
 
-def test_a_handler_that_has_called_a_write_cannot_ask_to_be_repeated():
+def test_a_handler_that_asks_to_be_repeated_has_changed_nothing():
     def body(node):
         node.call("incr", "n")
         raise TryAgain("busy")
 
-    with run(body) as cluster, pytest.raises(CommandError, match="has changed data"):
-        cluster.send("run")
+    with run(body) as cluster:
+        with pytest.raises(TryAgain):
+            cluster.send("run")
+        assert cluster.send("get", "n") is None
 
 
 def test_calls_that_differ_between_nodes_are_noticed():
@@ -229,7 +230,7 @@ def test_calls_that_differ_between_nodes_are_noticed():
 
 
 @pytest.mark.parametrize(
-    ("words", "warns"),
+    ("words", "is_refused"),
     [
         (["sadd", "set", "a", 7], True),
         (["sismember", "set", 7], True),
@@ -241,28 +242,25 @@ def test_calls_that_differ_between_nodes_are_noticed():
         (["mset", "a", 7, "b", 8], False),
     ],
 )
-def test_the_older_ways_warn_once_about_a_number_as_a_name(words, warns, caplog):
+def test_the_older_ways_refuse_a_number_as_a_name(words, is_refused):
     with run(lambda node: node.get_handler_func(words[0])(node, words)) as cluster:
-        for _ in range(2):
-            cluster.send("run")
-            cluster.node.request(*words)
-        assert caplog.text.count("handler 'run' passed a number") == 3 * warns  # on each node
-        assert caplog.text.count("this program passed a number") == warns
+        for send in (lambda: cluster.send("run"), lambda: cluster.node.request(*words)):
+            with pytest.raises(TypeError, match="got a number") if is_refused else nullcontext():
+                send()
 
 
 @pytest.mark.parametrize(
     "words",
     [["xadd", "s", "*", "f"], ["eval", "redis.call('xadd', 's', '*', 'f', ARGV[1])", "0"]],
 )
-def test_a_request_warns_of_bytes_that_become_their_repr(words, caplog):
+def test_a_request_refuses_bytes_that_would_become_their_repr(words):
     with run(lambda node: None) as cluster:
         cluster.node.request("set", "key", b"x")
         cluster.node.call(*words, b"x")
-        assert "passed bytes" not in caplog.text
-        cluster.node.request(*words, b"x")
-        assert f"passed bytes to {words[0]!r}" in caplog.text
+        with pytest.raises(TypeError, match="those four characters"):
+            cluster.node.request(*words, b"x")
         entries = cluster.node.call("xrange", "s", "-", "+")
-        assert [fields[1] for _, fields in entries] == ["x", "b'x'"]
+        assert [fields[1] for _, fields in entries] == ["x"]
 
 
 @pytest.mark.parametrize(

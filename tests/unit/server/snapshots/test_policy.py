@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._base.limits import MIB
+from pyraft_fast._commands.handlers.databases import database_0
 from pyraft_fast._server.snapshots import policy, replay_cost
 from pyraft_fast._server.snapshots.policy import LogGrowth, bytes_left, share_of_limit
 from tests.unit.server.fake import FakeLog, eventually, running, service
@@ -67,7 +68,7 @@ def test_slow_writes_lead_to_a_snapshot_and_slow_reads_do_not(
     monkeypatch.setattr(replay_cost, "UPDATE_SECONDS", 0)
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
-        node.worker.handler["toil"] = [lambda *_: time.sleep(0.1), "we", 0, 0]
+        node.worker.handler["toil"] = [database_0(lambda *_: time.sleep(0.1)), "we", 0, 0]
         node.worker.handler["ponder"] = [lambda *_: time.sleep(0.1), "r", 0, 0]
         saving = service(node).saving
 

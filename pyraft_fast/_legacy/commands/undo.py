@@ -17,7 +17,7 @@ The digest of a large container covers only part of it, and the job may have com
 There we take back nothing but the unstorable values themselves. The handler's write then ends as if
 its assignment had raised the error.
 
-`ValueChecker.refuse` calls `undo` after the handler has ended.
+Below level 12, `OldChecker.refuse` calls `undo` after the handler has ended.
 """
 
 from collections.abc import Iterable

@@ -1,12 +1,24 @@
-"""A value that cannot be stored is undone or kept. The node never deletes data for it."""
+"""At level 11, a value that cannot be stored is undone or kept, and other mistakes pass."""
+
+from enum import Enum
+from unittest.mock import patch
 
 import pytest
 
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.types import LongList
+from pyraft_fast.errors import CommandError, TryAgain
 from tests.support.thresholds import using
-from tests.unit.handlers.running import NOT_COMPARED, running
+from tests.unit.handlers.running import NOT_COMPARED, running_at
+from tests.unit.ready.started import started
 
 pytestmark = NOT_COMPARED
+
+
+@pytest.fixture
+def cluster():
+    with running_at(11, EMPTY=[], TryAgain=TryAgain) as cluster:
+        yield cluster
 
 
 def faults(cluster):
@@ -70,7 +82,7 @@ def test_a_mistake_is_undone_if_the_node_has_the_old_contents(cluster, mistake):
 def test_a_mistake_is_undone_in_a_long_list_that_was_drained(push, pop):
     """The remaining elements are in the list's front in one case, and in its tail in the other."""
     sizes = {"long_list_min": 100, "list_block_elements": 4, "plain_list_max": 1}
-    with using(sizes), running() as cluster:
+    with using(sizes), running_at(11) as cluster:
         cluster.send(push, "jobs", *["done"] * 100)
         cluster.write(f"node.call('{push}', 'jobs', {{'log': []}}, {{'log': []}})")
         cluster.send(pop, "jobs", 100)
@@ -139,7 +151,7 @@ def test_only_a_part_that_a_large_value_would_share_is_warned_of(cluster, caplog
 @pytest.mark.parametrize("key", [7, 7.5, None, b"7"])
 def test_a_key_that_is_no_str_is_warned_of_and_listed_as_text(cluster, caplog, key):
     assert cluster.write(f"data[{key}] = 1; answer = len(node.call('keys', '*'))") == 1
-    assert f"under the key {key!r}, which is no str" in caplog.text
+    assert f"the key {key!r} is no str" in caplog.text
     listed = key if key == b"7" else str(key)
     assert cluster.command("keys", "*") == cluster.command("scan", 0)[1] == [listed]
     assert cluster.command("randomkey") == listed
@@ -172,3 +184,56 @@ def test_no_undo_takes_back_half_of_a_transfer(cluster, debit):
         cluster.write(f"{debit}; data['shop']['cents'] += 30; data['shop']['tags'] = {{1}}")
     cluster.send("raft.repair", "prune")
     assert cluster.get("[data['wallet'], data['shop']]") == [70, {"cents": 30}]
+
+
+class State(str, Enum):
+    PAID = "paid"
+
+
+@pytest.mark.parametrize(("count", "warns"), [(1000, False), (1100, True)])
+def test_a_member_of_an_enum_that_outlasts_its_handler_is_reported(caplog, count, warns):
+    with running_at(11, State=State) as cluster:
+        cluster.write(f"data['orders'] = [dict(state='new') for _ in range({count})]")
+        cluster.write("data['orders'][5]['state'] = State.PAID")
+        cluster.pass_time(2)
+        assert cluster.get("str(data['orders'][5]['state'])") == "paid"
+    assert ("key 'orders', which held a member of an enum" in caplog.text) == warns
+
+
+def test_a_handler_that_fails_keeps_its_changes_and_its_mistakes_pass(cluster, caplog):
+    cluster.send("set", "n", 1, "ex", 60)
+    with pytest.raises(ZeroDivisionError):
+        cluster.write("data['n'] = 2; node.set_ttl('gone', 60); node.request('del', 'n'); 1 / 0")
+    with pytest.raises(CommandError, match="has changed data"):
+        cluster.write("node.call('incr', 'n'); raise TryAgain('busy')")
+    assert (cluster.send("get", "n"), cluster.send("ttl", "n")) == ("3", -1)
+    assert caplog.text.count("will fail once the cluster is at level 12") == 3 * 3  # on each node
+
+
+def test_an_error_says_whether_changes_were_kept(tmp_path):
+    def transfer(node, words):
+        node.data["log"].extend(words[1:])
+        raise KeyError("bob")
+
+    with started(tmp_path) as node:
+        node.request("rpush", "log", "opened")
+        node.worker.handler["transfer"] = [transfer, "we", 0, 0]
+        plain = "ERR handler 'transfer' failed: KeyError: 'bob'"
+        assert node.request("transfer").wire() == plain
+        kept = node.request("transfer", "debit").wire()
+        assert kept == f"{plain}; the changes that it had made were kept"
+
+
+def test_the_entry_that_reaches_level_12_separates_what_is_shared():
+    with running_at(11, State=State) as cluster:
+        cluster.write("data['users'] = [{'cart': ['pen']} for _ in range(2000)]")
+        cluster.write("user = data['users'][7]; user.update(order=user['cart'], state=State.PAID)")
+        user = cluster.node.store.data.live("users")[7]
+        assert user["order"] is user["cart"] and user["state"] is State.PAID
+        del user
+
+        with patch.object(negotiator, "LEVEL", 12):
+            assert cluster.send("raft.upgrade") == 12
+        cluster.write("data['users'][7]['cart'].clear()")
+        expected = "{'cart': [], 'order': ['pen'], 'state': 'paid'}"
+        assert cluster.get("repr(data['users'][7])") == expected

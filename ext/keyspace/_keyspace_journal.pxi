@@ -1,0 +1,446 @@
+# Makes a write handler or a script all or nothing. Included by _keyspace.pyx.
+#
+# A node has one journal for all its stores. Between `begin` and the end of the run, everything that
+# is about to change gets a log (_keyspace_logs.pxi). `undo` takes the logs back, newest first, and
+# `commit` drops them.
+#
+#     who changes it   what                      how the journal hears of it
+#     anybody          a key or a deadline       the keyspace and its deadlines call it
+#     a command        a container, in place     `save`, when the command fetches it
+#     a handler        anything that it holds    `lend`, when it gets a container
+#
+# Lending a small container lends all that it holds. A large one is tracked instead, and lends its
+# parts as the handler reaches them (_keyspace_tracked.pxi). When the handler returns, a review
+# checks and digests all that is lent or new (_keyspace_review.pxi).
+#
+# What cannot be taken back, such as a message, waits in `on_commit`. What follows the data, such as
+# an index, asks with `on_undo` to be told.
+
+cdef list _handling = []  # the journals in which a handler is running, one for each node at most
+cdef object _unassigned = object()  # in `written`: the key has only lost its value or a deadline
+
+
+@cython.final
+cdef class Journal:
+    """Only the thread that applies the log uses it, with the data lock held. Runs do not nest."""
+
+    cdef readonly bint is_open
+    cdef readonly bint has_handler  # the run is a handler's, and not a script's
+    cdef unsigned long thread
+    cdef list logs
+    cdef list commit_calls
+    cdef list undo_calls
+    cdef object failure  # an exception that dooms the run, even if the handler has caught it
+    # The large lists that have a log, by address. Commands test this before `note_splice`.
+    cdef readonly dict spliced_lists
+
+    # For a handler
+    cdef list keyspaces  # those whose trackers have notes for the review
+    cdef list tracked  # alternating containers and their tracked types
+    cdef int pauses
+    cdef bint has_saved_parts  # a command has saved a container inside another
+    cdef dict assigned  # the containers that it has stored under keys, by address
+    cdef u64 word  # the digest of changes that concern no single key
+
+    # What the stores must catch up with after an undo
+    cdef readonly bint has_moved_keys  # within a dict, so that a scan's index is wrong
+    cdef readonly set expiring_hashes  # the keys that may have got field deadlines back
+
+    def __cinit__(self):
+        self.logs, self.commit_calls, self.undo_calls = [], [], []
+        self.keyspaces, self.tracked = [], []
+        self.spliced_lists, self.assigned = {}, {}
+        self.expiring_hashes = set()
+
+    cpdef begin(self):
+        """Start a run, which `commit` or `undo` must end."""
+        self.is_open = True
+        self.thread = PyThread_get_thread_ident()
+        self.has_moved_keys = self.has_saved_parts = False
+        if self.expiring_hashes:
+            self.expiring_hashes.clear()
+
+    cdef int begin_handler(self) except -1:
+        self.begin()
+        self.has_handler, self.word = True, 0
+        _handling.append(self)
+        return 0
+
+    cdef inline bint is_here(self) noexcept:
+        return self.is_open and self.thread == PyThread_get_thread_ident()
+
+    def on_commit(self, function, /, *arguments):
+        """Call a function if the run commits, or at once if there is no run."""
+        if self.is_open:
+            self.commit_calls.append((function, arguments))
+        else:
+            function(*arguments)
+
+    def on_undo(self, function, /, *arguments):
+        """Call a function if the run is undone, once the data are as before."""
+        if self.is_open:
+            self.undo_calls.append((function, arguments))
+
+    def doom(self, error, /):
+        """Make the running handler fail with this error, whatever it does with it."""
+        self.failure = error
+
+    # The end of a run
+
+    cpdef commit(self):
+        """Keep the changes."""
+        self.stop()
+        self.forget()
+        self.announce()
+
+    def undo(self, /):
+        """Take back all changes. `Store.undo` does this, and then attends to the stores."""
+        cdef Log log
+        calls, self.undo_calls = self.undo_calls, []
+        self.commit_calls = []
+        self.stop()
+        try:
+            for log in reversed(self.logs):
+                log.undo()
+        finally:
+            self.forget()
+        for function, arguments in calls:
+            function(*arguments)
+
+    cdef int stop(self) except -1:
+        cdef Log log
+        self.is_open = False
+        if self.has_handler:
+            self.has_handler = False
+            self.untrack()
+            _handling.remove(self)
+        for log in self.logs:
+            log.stop()
+        return 0
+
+    cdef int forget(self) except -1:
+        """Drop all references to stored values."""
+        cdef Keyspace data
+        del self.logs[:]
+        self.failure = None
+        if self.undo_calls:
+            self.undo_calls = []
+        if self.keyspaces:
+            for data in self.keyspaces:
+                data.tracker.fetched = data.tracker.written = None
+            del self.keyspaces[:]
+            PyDict_Clear(self.assigned)
+        return 0
+
+    cdef int announce(self) except -1:
+        if self.commit_calls:
+            calls, self.commit_calls = self.commit_calls, []
+            for function, arguments in calls:
+                function(*arguments)
+        return 0
+
+    # Keys and deadlines
+
+    cdef inline Log add(self, Log log, object target):
+        log.journal, log.target = self, target
+        self.logs.append(log)
+        return log
+
+    cdef KeyLog keys_of(self, Keyspace data):
+        if data.log is None:
+            data.log = <KeyLog> self.add(KeyLog.__new__(KeyLog), data)
+            data.log.entries, data.log.old = data, {}
+        return data.log
+
+    cdef DeadlineLog log_deadlines(self, DeadlineTable table):
+        cdef DeadlineLog log = <DeadlineLog> self.add(DeadlineLog.__new__(DeadlineLog), table)
+        log.old = table.replaced = {}
+        return log
+
+    cdef int note_swap(self, object one, object other) except -1:
+        """Two keyspaces or tables are about to swap contents. Later changes need new logs."""
+        for side in (one, other):
+            if isinstance(side, Keyspace):
+                (<Keyspace> side).log = None
+            else:
+                (<DeadlineTable> side).replaced = None
+        (<SwapLog> self.add(SwapLog.__new__(SwapLog), one)).other = other
+        return 0
+
+    cdef inline int note_kind(self, object key, object value) except -1:
+        if not is_scalar(<PyObject*> value) and type_of(<PyObject*> value) is _expiring_kind:
+            self.expiring_hashes.add(key)
+        return 0
+
+    # Containers that commands change
+
+    cdef int save_at(self, Keyspace data, object key, object value) except -1:
+        """Like `save`, for the value at a key."""
+        # If the key has had another value, an undo brings that back. This one is then new, or it
+        # has come from a key where it was saved.
+        if data.log is not None and data.log.old.get(key, value) is not value:
+            return 0
+        if category(value) == CONTAINER:
+            self.note_kind(key, value)
+            self.note_raw_texts(data, key)
+            self.save(value)
+        return 0
+
+    cdef inline int note_raw_texts(self, Keyspace data, object key) except -1:
+        """An undo may bring raw texts back. It takes the keys in their log out of `exposed`."""
+        if _raw_count[0] and key not in data.exposed:
+            self.keys_of(data).note_assignment(key)
+        return 0
+
+    cpdef save(self, container):
+        """Call this before a command changes a container. It does nothing outside a run."""
+        if self.is_open and type(container) is not tuple and log_of(container) is None:
+            self.begin_log(container)
+
+    def save_entry(self, entries, key, /):
+        """Like `save`, for a container inside a dict."""
+        if self.is_open:
+            self.has_saved_parts = True
+            lend_entry(entries, key)
+            self.save(entries[key])
+
+    def note_splice(self, items, Py_ssize_t at, Py_ssize_t count, added, bint is_first=True, /):
+        """Call this before a command replaces `count` elements of a list, from index `at` on.
+
+        A command may note several splices before it makes them, from the back to the front. It then
+        passes False as `is_first` for the further ones.
+        """
+        cdef ListLog log = self.spliced_lists.get(address_of(items))
+        if log is not None:
+            if is_first:
+                log.limit_memory()
+            log.note_splice(at, count, added)
+
+    cdef Log begin_log(self, object container):
+        cdef int form = form_of(container)
+        cdef Log log
+        if type(container) is _expiring_kind:
+            log = self.begin_hash_log(container)
+        elif PyDict_Check(container):
+            log = DictLog.__new__(DictLog)
+            (<DictLog> log).watch(container)
+        elif form == NO_FORM or form == FORM_DEQUE or form == FORM_BLOCKS:
+            log = self.begin_list_log(container)
+        elif form == FORM_SCORES:
+            log = SortedSetLog.__new__(SortedSetLog)
+            (<DictLog> log).watch(container.scores)
+        elif kind_of(<PyObject*> container) == _set_kind:
+            log = SetLog.__new__(SetLog)
+            (<SetLog> log).size = len(container.items)
+            (<DictLog> log).watch(container.places)
+        else:
+            log = StreamLog.__new__(StreamLog)
+            (<StreamLog> log).is_first = container.begin_undo()
+        if not PyDict_Check(container):
+            _logs[address_of(container)] = log
+        return self.add(log, container)
+
+    cdef Log begin_hash_log(self, object fields):
+        cdef HashLog log = HashLog.__new__(HashLog)
+        log.deadlines, log.assigned_fields = self.log_deadlines(fields.field_deadlines), set()
+        log.watch(fields)
+        return log
+
+    cdef Log begin_list_log(self, object items):
+        cdef ListLog log = ListLog.__new__(ListLog)
+        if len(items) > sizes.lent_whole_max:
+            log.splices, log.cost_left = [], 2 * len(items)
+            self.spliced_lists[address_of(items)] = log
+            return log
+        log.whole = list_of(items)
+        if self.spliced_lists:  # it may have been longer when a command saved it
+            self.spliced_lists.pop(address_of(items), None)
+        return log
+
+    # Containers that a handler holds
+
+    cdef int lend(self, object value) except -1:
+        """The handler is about to get a stored value, and may change anything in it."""
+        cdef Log log = log_of(value)
+        if (log is not None and log.is_lent) or category(value) != CONTAINER:
+            return 0
+        if (type(value) is dict or type(value) is list) and self.lend_record(value):
+            return 0
+        Py_EnterRecursiveCall(b" while a value is saved")
+        try:
+            return self.lend_all(value) if type(value) is tuple else self.lend_container(value)
+        finally:
+            Py_LeaveRecursiveCall()
+
+    cdef bint lend_record(self, object container) except -1:
+        """Lend a container with a single log, or return False if it is no record."""
+        cdef Py_ssize_t values_left = RECORD_VALUES_MAX
+        cdef list saved = []
+        # The log of an inner dict would go on recording, and so conflict with this one.
+        if self.has_saved_parts or not save_record(container, saved, &values_left):
+            return False
+        hide_from_collector(saved)
+        cdef RecordLog log = <RecordLog> self.add(RecordLog.__new__(RecordLog), container)
+        log.saved, log.is_lent = saved, True
+        _logs[address_of(container)] = log
+        if self.spliced_lists:  # it may have been longer when a command saved it
+            self.spliced_lists.pop(address_of(container), None)
+        return True
+
+    cdef int lend_all(self, object parts) except -1:
+        for part in parts:
+            if not is_scalar(<PyObject*> part):
+                self.lend(part)
+        return 0
+
+    cdef int lend_container(self, object container) except -1:
+        # It gets a new log even if a command has saved it, since the review must find the same
+        # changes on a node where that command has worked on a packed value.
+        cdef Log log = self.begin_log(container)
+        log.is_lent, log.is_large = True, len(container) > sizes.lent_whole_max
+        if type(log) is StreamLog:
+            (<StreamLog> log).digest = digest_value(container, WHOLE)
+        elif type(log) is ListLog and not log.is_large:
+            self.lend_all((<ListLog> log).whole)
+        elif type(log) is ListLog:
+            (<ListLog> log).elements = {}
+            self.track(container)
+        elif PyDict_Check(container):
+            if not log.is_large:
+                self.lend_values(<DictLog> log)
+            if log.is_large or type(log) is HashLog:
+                self.track(container)
+        return 0
+
+    cdef int lend_values(self, DictLog log) except -1:
+        cdef PyObject* key
+        cdef PyObject* value
+        cdef Py_ssize_t at = 0
+        while PyDict_Next(log.entries, &at, &key, &value):
+            if not is_scalar(value) and not is_plain(part := <object> value):
+                log.old[<object> key] = part
+                self.lend(part)
+        return 0
+
+    cpdef bint is_lent(self, object container) except -1:
+        """Whether the running handler has fetched this container, or stored it under a key."""
+        if not self.has_handler:
+            return False
+        cdef Log log = log_of(container)
+        return (log is not None and log.is_lent) or address_of(container) in self.assigned
+
+    cdef int track(self, object container) except -1:
+        kind = tracked_kind(type(container))
+        self.tracked += (container, kind)
+        return 0 if self.pauses else set_kind(container, kind)
+
+    cdef int untrack(self) except -1:
+        if self.tracked:
+            self.set_kinds(False)
+            del self.tracked[:]
+        return 0
+
+    cdef int set_kinds(self, bint are_tracked) except -1:
+        cdef Py_ssize_t at
+        for at in range(0, len(self.tracked), 2):
+            kind = self.tracked[at + 1]
+            set_kind(self.tracked[at], kind if are_tracked else _plain_kinds[kind])
+        return 0
+
+    cdef inline int pause(self) except -1:
+        """Give all containers their plain types, for our own code. `resume` must follow."""
+        self.pauses += 1
+        return self.set_kinds(False) if self.pauses == 1 and self.tracked else 0
+
+    cdef inline int resume(self) except -1:
+        self.pauses -= 1
+        return self.set_kinds(True) if self.pauses == 0 and self.tracked else 0
+
+    # The keys at which the review starts
+
+    cdef inline KeyTracker join(self, Keyspace data):
+        if data.tracker.written is None:
+            data.tracker.written = {}
+            self.keyspaces.append(data)
+        return data.tracker
+
+    cdef int fetch(self, Keyspace data, object key, object value) except -1:
+        """Lend the value at a key."""
+        cdef KeyTracker tracker = self.join(data)
+        if is_plain(value) or tracker.written.get(key) is value:
+            return 0
+        if tracker.fetched is None:
+            tracker.fetched = {}
+        tracker.fetched[key] = value
+        self.note_kind(key, value)
+        self.note_raw_texts(data, key)
+        return self.lend(value)
+
+    cdef int note_stored(self, Keyspace data, object key, object value) except -1:
+        """The review must look at a value that is put at a key."""
+        self.join(data).written[plain_name(key)] = value
+        if not is_plain(value):
+            self.assigned[address_of(value)] = value
+        return 0
+
+    cdef int note_conversion(self, Keyspace data, object key, object value) except -1:
+        """The container at a key is about to be replaced by one of another type, with its parts."""
+        cdef PyObject* found = PyDict_GetItemWithError(data, key)
+        if found is not NULL and not is_scalar(found) and self.is_lent(<object> found):
+            self.note_stored(data, key, value)
+        return 0
+
+    def note_move(self, source, Keyspace data not None, key, target, /):
+        """Call this before a command moves an element from one list to `target`, at this key."""
+        if self.is_lent(source):
+            self.fetch(data, key, target)
+
+    cdef u64 review_keys(self, Keyspace data, Review review) except? 0:
+        cdef KeyTracker tracker = data.tracker
+        cdef PyObject* found
+        cdef u64 digest, total = 0
+        for key, value in tracker.written.items():
+            found = PyDict_GetItemWithError(data, key)
+            if found is NULL or value is _unassigned:
+                digest = found is NULL
+            elif is_plain(value):
+                digest = digest_value(value, WHOLE)
+            elif found == <PyObject*> value:
+                digest = review.visit_key(data, key, value, True)
+            else:  # a command has replaced or moved it since
+                digest = 0
+            total += mixed(safe_digest(key), mixed(digest, data.deadlines.digest_of(key)))
+
+        if tracker.fetched is not None:
+            for key, value in tracker.fetched.items():
+                found = PyDict_GetItemWithError(data, key)
+                if found == <PyObject*> value and tracker.written.get(key) is not value:
+                    if digest := review.visit_key(data, key, value, False):
+                        total += mixed(safe_digest(key), digest)
+        return total
+
+
+def run_built_in(function, tuple arguments, dict keywords, /):
+    """Call the function of a built-in command for a program, which may be in a write handler.
+
+    There, the reply is a copy, as that of `node.call` is. The journal does not know its parts.
+    """
+    cdef Journal journal
+    for journal in _handling:
+        if journal.is_here():
+            journal.pause()
+            try:
+                return copied(function(*arguments, **keywords), _copy_other)
+            finally:
+                journal.resume()
+    return function(*arguments, **keywords)
+
+
+cdef object _copy_other = None
+
+
+@cython.binding(True)  # otherwise Python reports a different signature
+def copy_with(copier, /):
+    """Register the function that copies anything but plain containers and scalars."""
+    global _copy_other
+    _copy_other = copier
