@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
+from pyraft_fast._node.arguments import from_flags
 from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast._server import callbacks
 from pyraft_fast._store.agreement import Agreement
@@ -84,7 +85,7 @@ def test_below_level_5_handlers_see_what_older_nodes_see(tmp_path: Path) -> None
 
 def test_the_log_level_may_be_in_capitals() -> None:
     add_default_flags(parser := argparse.ArgumentParser())
-    assert parser.parse_args(["-loglevel", "DEBUG"]).loglevel == "debug"
+    assert from_flags(parser.parse_args(["-loglevel", "DEBUG"])).loglevel == "debug"
 
 
 def test_data_change_only_through_the_log(node: RaftNode) -> None:

@@ -14,6 +14,7 @@ from threading import RLock
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus import __main__ as main
@@ -102,6 +103,12 @@ class SimHost:
 
     log_warn = log_error = log_info
     call = RaftNode.call
+
+    def now(self) -> float:
+        return DataView.now(self)
+
+    def set_ttl(self, key: str, ts: float) -> bool | None:
+        return DataView.set_ttl(self, key, ts)
 
     def fail(self, text: str, status: int) -> None:
         self.machine.failed(text)
