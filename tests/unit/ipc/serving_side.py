@@ -25,6 +25,7 @@ from pyraft_fast._server.replica.subsystem import Context
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.state import ReplicaState
+from pyraft_fast._store.agreement import LEVEL_MIN
 from tests.sim.loop import HandLoop
 from tests.unit.ipc.played import OTHER, OWN, Cluster, Files, Session, idle
 
@@ -257,6 +258,7 @@ class Server(Replica):
             is_undecided=False,
             forget=idle,
             store=SimpleNamespace(
+                level=LEVEL_MIN,
                 removed=0,
                 changes=SimpleNamespace(on_replaced=idle, has_feed=False, tracking=Nobody()),
                 channels=Nobody(),

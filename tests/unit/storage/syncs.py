@@ -17,6 +17,7 @@ HINT = re.compile("fdatasync|fsync_dir|_sync_")  # far quicker to search for
 SYNC = re.compile(
     r"(?<![\w.])[\w.]*(disk|DISK)\.(fdatasync|fsync_dir)\(|self\._sync_(file|folder)\("
 )
+RENAMING = "_consensus.log.wal:Wal.rename_segments"  # tested with the power cuts of other files
 
 
 def seeds(test: Callable[[int], None], count: int) -> list[Callable[[], None]]:

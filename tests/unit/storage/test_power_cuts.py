@@ -332,6 +332,11 @@ def test_no_sync_can_be_removed(function: str) -> None:
     syncs.check_needed(function, CAUGHT_BY[function])
 
 
+@pytest.mark.from_source
+def test_no_sync_of_the_renaming_can_be_removed() -> None:
+    syncs.check_needed(syncs.RENAMING, [test_a_log_is_whole_at_each_step_of_its_renaming])
+
+
 def test_no_sync_bypasses_the_disk_or_these_tests() -> None:
     direct = re.compile(r"\bos\.(fsync|fdatasync|sync)\b|\bsync_(data|file)\b")
     found = {path.name for path in PYTHON if direct.search(path.read_text())}

@@ -351,6 +351,8 @@ CAUGHT_BY = {
 
 
 @pytest.mark.from_source
-@pytest.mark.parametrize("function", syncs.syncing("_consensus.log.wal:"))
+@pytest.mark.parametrize(
+    "function", [one for one in syncs.syncing("_consensus.log.wal:") if one != syncs.RENAMING]
+)
 def test_no_sync_can_be_removed(function: str) -> None:
     syncs.check_needed(function, CAUGHT_BY[function])
