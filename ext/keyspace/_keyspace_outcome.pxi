@@ -45,7 +45,7 @@ cdef class Outcome:
     cdef u64 last_word
     cdef readonly u64 machines
     cdef readonly u64 keys
-    cdef readonly bint has_handlers  # a plain handler has run, in this entry or an earlier one
+    cdef readonly bint has_handlers  # a plain handler has run in this entry
     cdef public str subject  # the script that a built-in command runs; `log` has it under this name
     cdef bint is_open  # a checked command is running
     cdef u64 word  # its digest so far
@@ -112,6 +112,7 @@ cdef class Outcome:
         log = [*self.log, self.last_word] if self.log else []
         del self.log[:]
         self.machines = self.keys = 0
+        self.has_handlers = False
         self.last_name = None
         return total, log
 

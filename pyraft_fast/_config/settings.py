@@ -399,17 +399,16 @@ class Settings:
     digests: str = _setting(
         "--digests MODE",
         "which writes the nodes compare: off, sampled or all. sampled compares every handler and "
-        "script, and other writes in every 16th entry; a client can see a wrong result until its "
-        "node notices. all holds each reply until a majority agrees, which is slower",
+        "script, and other writes in every 16th entry. Replies wait until a majority agrees on "
+        "every handler's result, or with all on every write's, which is slower",
         one_of("off", "sampled", "all"),
         "raft-digests",
         default="sampled",
     )
     on_divergence: str = _setting(
         "--on-divergence ACTION",
-        "what a node does if no majority has its data: repair or stop. A repair may discard "
-        "results of the last second. With stop, the node exits with status 4, and if all nodes "
-        "differ, all stop",
+        "what a node does if no majority has its data: repair or stop. With stop, the node exits "
+        "with status 4, and if all nodes differ, all stop",
         one_of("repair", "stop"),
         "raft-on-divergence",
         default="repair",

@@ -397,6 +397,16 @@ class Driver:
         caller.heard_at = self._poller.time()
         self.transfers.on_partial(caller)
 
+    def _note_arrived(self, nid: str, frame: Frame) -> None:
+        head = read_note(frame)
+        if not self.readiness.received(nid, head.note, self._poller.time()):
+            self._serving.digests(nid, head.note)
+        if head.awaited:
+            self.publisher.hasten(head.awaited)
+            # Of more than three voters, the sender has asked other followers too.
+            self.raft.hasten("" if len(self.raft.voting_peers) > 2 else nid, head.awaited)
+            self.wake()
+
     def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
         self._catch_up_ticks()
@@ -407,9 +417,7 @@ class Driver:
             self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
         elif frame.type == FrameType.DIGESTS:
-            note = read_note(frame)
-            if not self.readiness.received(nid, note, self._poller.time()):
-                self._serving.digests(nid, note)
+            self._note_arrived(nid, frame)
         elif frame.type == FrameType.FORWARD:
             self._forwarded(nid, decode_forward(frame))
         elif frame.type == FrameType.FORWARD_REFUSED:

@@ -421,8 +421,8 @@ class ConsensusNode:
                 driver.intake.propose(start, batch, count, payload)
             case pipe.ReadRequest(context, by_lease):
                 driver.read(context, by_lease)
-            case pipe.Digests(nid, note):
-                self._send_note(driver, nid, note)
+            case pipe.Digests(nid, note, awaited):
+                self._send_note(driver, nid, note, awaited)
             case pipe.SnapshotTaken(path, index, term):
                 driver.snapshot_taken(path, index, term)
             case pipe.Fetch(index, nid):
@@ -467,10 +467,14 @@ class ConsensusNode:
         value["credentials"] = [] if self.auth is None else self.auth.info()
         return value
 
-    def _send_note(self, driver: Driver, nid: str, note: bytes) -> None:
+    def _send_note(self, driver: Driver, nid: str, note: bytes, awaited: int = 0) -> None:
         """Send a note to member `nid`, or to all others if ""."""
         driver.readiness.sent(note)
-        send_note(self.links, driver.raft.membership, nid, note)
+        send_note(self.links, driver.raft.membership, nid, note, awaited)
+        if awaited:
+            driver.raft.hasten(nid, awaited)
+            driver.publisher.expect(awaited)
+            driver.wake()
 
     def show_term(self, term: int) -> None:
         """The serving process is about to be told of `term`."""

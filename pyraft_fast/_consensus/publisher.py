@@ -115,6 +115,12 @@ class Publisher:
         """Wake the reader at once for entries up to `index`, because reads depend on them."""
         self._awaited = max(self._awaited, index)
 
+    def hasten(self, index: int) -> None:
+        """Like `expect`, for entries that may be in the ring already."""
+        self.expect(index)
+        if self._lazy_bytes:
+            self._is_urgent = True
+
     def add_read(self, context: int, index: int, clock_ms: int) -> None:
         """Queue the answer that a read may run once `index` is applied."""
         self.expect(index)

@@ -180,10 +180,14 @@ class StatusRequest(ToConsensus):
 
 
 class Digests(ToConsensus):
-    """A best-effort note for the divergence guard of node `nid`, or of all members if ""."""
+    """A best-effort note for the divergence guard of node `nid`, or of all members if "".
+
+    Both nodes should apply the entries up to `awaited` at once, because clients wait for that.
+    """
 
     nid: str
     note: bytes
+    awaited: Unsigned = 0
 
 
 class Leave(ToConsensus):

@@ -19,7 +19,6 @@ from pyraft_fast._ipc.call_mark import Memory, map_mark
 from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._native import _system
 from pyraft_fast._storage.disk import OS_DISK, Disk
-from pyraft_fast._storage.program_files import module_checksums
 
 SPARE_BYTES: Final = 256 * MIB
 SEED_BYTES: Final = 32
@@ -59,7 +58,6 @@ class System:
     new_rng: Callable[[], Random] = Random
     new_seed: Callable[[], bytes] = lambda: os.urandom(SEED_BYTES)
     disk: Disk = OS_DISK
-    module_checksums: Callable[[], dict[str, int]] = module_checksums
     start_child: Callable[..., spawn.Child] = spawn.start_child
     wake: Callable[[int], None] = _system.wake  # see `ring`
     clear: Callable[[int], None] = _system.clear

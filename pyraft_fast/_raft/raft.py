@@ -110,7 +110,7 @@ class Raft(RaftState):
         if not self.voting_peers or not self.is_term_durable:
             return False
         for peer in self.voting_peers:
-            if peer.awaits > self.log.stable or peer.match > self.log.stable:
+            if max(min(peer.awaits, self.log.last), peer.match) > self.log.stable:
                 return False
         return True
 
@@ -124,6 +124,12 @@ class Raft(RaftState):
 
     def waiters_changed(self, has_waiters: bool) -> None:
         self.has_waiters = has_waiters
+
+    def hasten(self, nid: str, index: int) -> None:
+        """As leader, tell a peer at once of the commits up to `index`, or with "" all peers."""
+        for peer in self.peers:
+            if nid in ("", peer.nid):
+                peer.awaits = max(peer.awaits, index)
 
     def step(self, message: Message) -> None:
         """Process a message from another node, or a SNAPSHOT from this node's driver."""

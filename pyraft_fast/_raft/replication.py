@@ -168,7 +168,7 @@ def expect(raft: RaftState, incarnation: int, index: int) -> None:
     """
     for peer in raft.peers:
         if incarnation == peer.incarnation or incarnation == ANY_SENDER:
-            peer.awaits = index
+            peer.awaits = max(peer.awaits, index)
 
 
 def _fill_window(raft: RaftState, peer: Progress) -> None:

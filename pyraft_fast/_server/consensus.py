@@ -109,7 +109,7 @@ class Consensus(ProposalSink, Protocol):
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
 
-    def send_peer_message(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
         """Send a note to node `nid`, or to all others if it is "". It may be lost."""
 
     def shutdown(self) -> None:

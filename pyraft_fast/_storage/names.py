@@ -19,7 +19,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.moved                                   the members' addresses before a move
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
-    raft_<nid>.modules                                 checksums of the code that gave those
+    raft_<nid>.modules                                 unused; release 0.11 has written it
     raft_<nid>.unadjusted                              what a restore has left to the first start
     raft_<nid>.discarded.dat                           the data that a repair replaced
     raft_<nid>.diverged                                why a node with wrong data was stopped

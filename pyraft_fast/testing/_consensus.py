@@ -262,7 +262,7 @@ class InMemoryConsensus:
         """Return whether the node may go idle, because it has taken all records."""
         return not self._ring
 
-    def send_peer_message(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
         """Send a message to node `nid`, or to all others if that is "".
 
         Nodes agree on new handlers through these messages. They reach cut nodes too, so that a test

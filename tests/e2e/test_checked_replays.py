@@ -85,19 +85,19 @@ def test_a_restore_says_what_it_could_not_check(shop):
     assert status == 0 and "the outcomes of 1 of the entries were not checked" in said
 
 
-def test_a_single_node_takes_other_results_only_from_unchanged_files(shop, tmp_path):
+def test_a_single_node_takes_other_results_only_when_told_to(shop, tmp_path):
     bill(shop)
     shop.kill()
     (tmp_path / "site-packages/tariffs.py").write_text(f"{TARIFFS} + 1")
     for _ in range(2):  # a service manager tries again
         assert shop.start().process.wait(WAIT_SECONDS) != 0
-    assert "the code of tariffs has changed" in shop.text()
+    assert "has another outcome" in shop.text() and "--accept-changes" in shop.text()
 
-    # A handler that calls time.time() cannot be told from this.
     (tmp_path / "site-packages/tariffs.py").write_text(TARIFFS)
-    eventually(shop.start(env={"RATE": "5"}).is_ready, what=shop.text)
+    assert shop.start(env={"RATE": "5"}).process.wait(WAIT_SECONDS) != 0
+    eventually(shop.start("--accept-changes", env={"RATE": "5"}).is_ready, what=shop.text)
     assert shop.client().get("ann") == "85"
-    assert "acknowledged data have changed" in shop.text()
+    assert "accepting the new results" in shop.text()
 
 
 def test_a_backup_is_counted_like_a_status_and_restored_from_a_pipe(shop, tmp_path):

@@ -253,9 +253,9 @@ REPAIRS: Final[list[Bug]] = [
         "repair-without-stuck-majority",
         "a node that differs alone declares that its data count",
         (
-            "_server.repair.repair:Repair._is_deadlocked",
-            "1 + len(monitor.peers.stuck(comparer.voters)) > len(comparer.voters) // 2",
-            "True",
+            "_server.repair.repair:Repair._may_break_tie",
+            "1 + len(monitor.peers.stuck(others)) <= len(comparer.voters) // 2",
+            "False",
         ),
     ),
 ]

@@ -2,8 +2,9 @@
 
 It strikes at a random entry, either when the entry first runs or when restarted nodes replay it.
 The nodes must notice within a second, and then serve the same data again, although nodes crash and
-leaders change meanwhile. This comes last in a run. In all other runs, and until then, any word of a
-difference or a repair is a false alarm.
+leaders change meanwhile. No client may have been told a handler's result that is then discarded.
+This comes last in a run. In all other runs, and until then, any word of a difference or a repair is
+a false alarm.
 """
 
 import re
@@ -15,6 +16,8 @@ from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._consensus.transport import snapshots
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
+from pyraft_fast._server.repair.reload import HarmlesslyOverruled
+from pyraft_fast._store.rules import FINAL_REPLIES
 from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
 from tests.sim.clients import WATCH_SECONDS
@@ -56,6 +59,8 @@ class Diverging:
         self.troubles = 0  # faults that have not ended yet
         self.ambushes = 0  # faults that wait for a node to declare its data
         self.advised = 0  # how often the operator had to follow a message
+        self.sent = 0  # writes that draw; each stores its number in a field of its own
+        self.told: list[tuple[str, Future]] = []  # by field: the handler's answers, and reads
 
     def other_random(self, machine: Machine, index: int) -> Random | None:
         """Called when a command of entry `index` draws. Each run of the target gets new numbers."""
@@ -89,7 +94,11 @@ class Diverging:
         if "no node has the declared data" in text:
             self.simulation.count("declared data lost")
         if self.struck is not None and (advice := ADVICE.search(text)):
-            if advice[1] == machine.host_ip and "replaces this" in text and "First" not in text:
+            # Lost data need a person only if clients may know a handler's result that was in them.
+            is_harmless = isinstance(
+                machine.service.replica.agreement.stall.error, HarmlesslyOverruled
+            )
+            if advice[1] == machine.host_ip and is_harmless and "First" not in text:
                 self.world.broken(AssertionError(f"Broken: a repair needs no person ({text})"))
             self.world.harness.after(self.random.random(), self._follow, *advice.groups())
 
@@ -136,7 +145,7 @@ class Diverging:
             require(self.noticed is not None, "a node notices that it differs")
         if len(members) > 1:
             self._check_end(kind, is_live, is_calm)
-        elif not members[0].host.store.outcome.has_handlers:
+        else:
             require(members[0].fatal, "a single node that differs stops")
 
     def _send(self, machine: Machine, *words: Any) -> Future:
@@ -146,9 +155,9 @@ class Diverging:
             machine.serving.soon(fatal_errors()(machine.service.replica.flush_replies))
         return future
 
-    def _call(self, machine: Machine, *words: Any, until: Callable[[], Any] = bool) -> Any:
+    def _call(self, machine: Machine, *words: Any) -> Any:
         future = self._send(machine, *words)
-        self.world.run(self.world.now + NOTICE_SECONDS, lambda: future.done() or bool(until()))
+        self.world.run(self.world.now + NOTICE_SECONDS, future.done)
         return future.value if future.done() else TimeoutError()
 
     def _write(self, kind: str) -> None:
@@ -156,8 +165,26 @@ class Diverging:
         until = self.world.now + WAIT_SECONDS
         while self.struck is None and len(self.drawn) < ENTRIES and self.world.now < until:
             machine = self.random.choice(self.members)
-            self._call(machine, *DRAWS[kind], str(len(self.drawn)), until=lambda: self.struck)
+            self.sent += 1
+            field = f"field {self.sent}"
+            answer = self._send(machine, *DRAWS[kind], field)
+            self.world.run(
+                self.world.now + NOTICE_SECONDS,
+                lambda: answer.done() or bool(self.struck),  # noqa: B023
+            )
+            if kind == "handler" and machine.host.store.level >= FINAL_REPLIES:
+                reads = [self._send(one, "hget", "drawn", field) for one in self.members]
+                self.told += [(field, future) for future in (answer, *reads)]
             self.world.run(self.world.now + self.random.choice((0.001, 0.02)))
+
+    def _check_told(self) -> None:
+        """Every number that a client has seen must be stored, unless a person gave that up."""
+        stored = self.members[0].host.store.data.get("drawn", {})
+        for field, future in () if self.advised else self.told:
+            if future.done() and isinstance(future.value, str):
+                self.simulation.count("final answer")
+                is_kept = stored.get(field) == future.value
+                require(is_kept, "no answer is taken back", field, future.value, stored.get(field))
 
     def _replay(self, kind: str) -> None:
         """Crash the victims after some writes. The fault strikes one that is in no snapshot."""
@@ -242,6 +269,7 @@ class Diverging:
         if is_calm:
             require(bool(self.advised) == is_hopeless, "a person decides if every replay differs")
         simulation.finish_again()
+        self._check_told()
         repairs = members[0].host.store.databases.repairs.info()
         if is_calm:
             require(repairs["repairs_uncleared"] == is_live, "a repair is on record", repairs)

@@ -34,9 +34,10 @@ def second(node: Any, words: Any) -> str:
     return node.data["own"]
 
 
-def draw(node: Any, words: Any) -> None:
+def draw(node: Any, words: Any) -> str:
     """A command of every version, for `diverging`."""
-    node.data.setdefault("drawn", {})[words[1]] = str(node.random.getrandbits(48))
+    number = node.data.setdefault("drawn", {})[words[1]] = str(node.random.getrandbits(48))
+    return number
 
 
 @write_handler

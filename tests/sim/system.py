@@ -30,7 +30,6 @@ class ProcessExit(BaseException):
 def serving_system(process: Process, start_child: Callable[..., Any]) -> ServingSystem:
     return ServingSystem(
         **_common(process),
-        module_checksums=lambda: {"program": 1},
         start_child=start_child,
         start_sandbox=partial(SimSandbox, process),
         make_client_port=partial(SimClientPort, process),

@@ -20,9 +20,12 @@ BUGS = {
     "a replay is not compared": (
         "_server.digests.outcomes:OutcomeLog._check_replayed", "recorded != (machines, keys)", "0",
     ),
+    "no answer waits": (
+        "_server.digests.running_digest:RunningDigest.end", "if has_handlers or", "if",
+    ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "= self._culprit()", '= ""'),
-    "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(error, Overruled)", "and 0"),
+    "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(", "and 0 and ("),
     "the advice names no command": (f"{_RELOAD}_advise", "if can_go_on and", "if False and"),
 }  # fmt: skip
 
@@ -46,7 +49,7 @@ def test_the_seeds_have_every_kind_of_difference() -> None:
         for when in ("live", "in a replay"):
             assert any(name.endswith(f"{who} {when}") for name in faults)
     assert any(name.endswith("during a repair") for name in faults)
-    assert faults["declared data lost"]
+    assert faults["declared data lost"] and faults["final answer"]
 
 
 @pytest.mark.long
@@ -54,7 +57,7 @@ def test_the_seeds_have_every_kind_of_difference() -> None:
 def test_a_broken_repair_fails_the_run(bug: str) -> None:
     """We break the repair on purpose. Within 300 seeds, one of the simulator's rules about diverged
     nodes must notice."""
-    rules = "notices that it differs|the same data|is suspended|person|is on record"
+    rules = "notices that it differs|the same data|is suspended|person|is on record|taken back"
     with made(Edit(*BUGS[bug])), pytest.raises(Violation, match=rules):
         for seed in range(1, 301):
             simulate(seed, QUICK)

@@ -185,7 +185,6 @@ class ScriptedNode:
         self.time = 1.0
         self.due: list[Any] = []  # run at the end of the turn
         self.behind = self.grows = False  # the sent batch is still in the pipe; it can still grow
-        self.holding = False  # replies are held back
         self.given: dict[int, tuple[int, bytes]] = {}  # commands by the number of their batch
         self.asked_idle = 0
         self.rounds = Rounds("linearizable", lambda group: None)
@@ -271,7 +270,6 @@ class ScriptedNode:
             begin=lambda line: setattr(line.caller, "is_authenticated", password is None)
         )
         self.front.clock = self.time
-        self.front.reader.holder = SimpleNamespace(hold=self.hold)  # type: ignore[assignment]
         self.watching: Any = SimpleNamespace(by_client={}, leave=lambda client: None)
         self.call = Caller(self)
         self.lines: list[Any] = []
@@ -320,12 +318,11 @@ class ScriptedNode:
         self.log.append(("look up in the log", target, name))
         return self.dispatch_table.get(name.lower())
 
-    def hold(self, receiver: Any, out: bytearray, nbytes: int) -> bool:
-        if self.holding and len(self.on_hold) >= ON_HOLD_MAX:
+    def hold(self, receiver: Any, out: bytearray) -> None:
+        if len(self.on_hold) >= ON_HOLD_MAX:
             receiver.drop_replies(Uncertain("too much is on hold"))
-        elif self.holding:
+        else:
             self.on_hold.append((receiver, out))
-        return self.holding
 
     def handle(self, name: str, subject: Any, words: list[str]) -> Any:
         what = words[1] if len(words) > 1 else "ok"
@@ -475,10 +472,11 @@ class ScriptedNode:
         self.front.gate.closed = ClusterDown("removed") if on else None
 
     def keep(self, on: bool) -> None:
-        self.holding = on
         while self.on_hold and not on:
             receiver, out = self.on_hold.popleft()
             receiver.release(out)
+        holder: Any = SimpleNamespace(hold=self.hold) if on else None
+        self.front.reader.hold_output(holder)
 
     def end(self, slot: int) -> None:
         if not self.slots[slot].client.closed:

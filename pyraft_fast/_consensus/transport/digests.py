@@ -12,16 +12,19 @@ from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._raft.membership import Membership
 
 
-def send_note(links: PeerLinks, membership: Membership, nid: str, note: bytes) -> None:
+def send_note(
+    links: PeerLinks, membership: Membership, nid: str, note: bytes, awaited: int = 0
+) -> None:
     """Send a note to member `nid`, or to all members if ""."""
     if len(note) > DIGESTS_BYTES_MAX:
         return
-    frame = [encode_frame(FrameType.DIGESTS, {"note": note})]
+    header = {"note": note, "awaited": awaited} if awaited else {"note": note}
+    frame = [encode_frame(FrameType.DIGESTS, header)]
     for member in membership.members:  # there is no link to this node itself
         if nid in ("", member.nid):
             links.send(member.nid, frame)
 
 
-def read_note(frame: Frame) -> bytes:
+def read_note(frame: Frame) -> DigestsHeader:
     """The note in a frame; raises ProtocolError."""
-    return convert(frame.header, DigestsHeader, "a note").note
+    return convert(frame.header, DigestsHeader, "a note")

@@ -166,3 +166,4 @@ class DigestsHeader(Struct):
     """A note from one serving process to another."""
 
     note: Annotated[bytes, Meta(max_length=DIGESTS_BYTES_MAX)]
+    awaited: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0  # see `pipe.Digests`

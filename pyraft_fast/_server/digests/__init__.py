@@ -14,8 +14,9 @@ Terms
   and scripts. It covers what they stored and whether they failed. An entry of plain SETs has none.
 - A *sampled* entry is digested in full, with its built-in commands.
 - The *mode* is the value of `--digests`. Mode `sampled` takes all outcomes, and samples every 16th
-  entry. Mode `all` samples every entry, and delays replies until a majority agrees. Mode `off`
-  compares nothing.
+  entry. Mode `all` samples every entry. Mode `off` compares nothing.
+- An entry is *confirmed* once a majority is known to have our data at it. Output waits for that
+  after the outcome of a plain handler, and in mode `all` after any entry.
 - A *report* is a note with a node's digests.
 
 What digests miss
@@ -37,7 +38,9 @@ Modules
     comparer.py          compares them with the other nodes' reports, without I/O
     monitor.py           sends and receives the reports, and holds clients; start reading here
     culprit.py           narrows a difference down to one entry and one command
-    held_replies.py      delays replies in mode `all`
+    held_replies.py      delays output until its data are confirmed
+    confirmations.py     asks the other nodes for that, and answers them
+    ties.py              decides whose data may count if no majority agrees, without I/O
     peers.py             remembers which nodes could send a snapshot, and which are stuck
     marker.py            keeps a node that stopped for a difference from starting again
     outcomes.py          compares a replay after a crash with this node's own first run

@@ -12,7 +12,7 @@ A *sum* adds up a node's digests since some index (`running_digest`), so equal s
 the digested entries in between. A single digest can only prove a difference.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
@@ -51,6 +51,9 @@ class DigestReport(NamedTuple):
     sampled: Sum  # over every 16th entry and all outcomes
     every: Sum | None  # over all entries; only in mode `all`
     pairs: list[tuple[int, int]]  # (index, digest) of the sampled entries since the last report
+    excluded: Sequence[str] = ()  # the members that must not count it as a confirmation
+    # If not 0, the sender asks for our sums at `index`, and at each handler's entry up to this one.
+    until: int = 0
 
 
 class DigestRequest(NamedTuple):
@@ -83,10 +86,10 @@ _BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a
 
 
 # Reports are by far the most frequent notes, so they are recognized and decoded in one step each.
-# `[:-4]` cuts off the four zeros, and leaves the array's header, the kind and the version.
-REPORT_PREFIX: Final = packb([REPORT, VERSION, 0, 0, 0, 0])[:-4]
+# `[:-6]` cuts off the six zeros, and leaves the array's header, the kind and the version.
+REPORT_PREFIX: Final = packb([REPORT, VERSION, 0, 0, 0, 0, 0, 0])[:-6]
 _decode_report: Final = msgpack.Decoder(
-    tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned]]
+    tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned], tuple[str, ...], Unsigned]
 ).decode
 
 
@@ -95,7 +98,8 @@ def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
     if isinstance(note, DigestReport):
         sums = [*note.sampled, *(note.every or ())]
         flat = [word for pair in note.pairs for word in pair]  # index, digest, index, ...
-        return packb([REPORT, VERSION, MODES.index(note.mode), note.index, sums, flat])
+        mode, excluded = MODES.index(note.mode), [*note.excluded]
+        return packb([REPORT, VERSION, mode, note.index, sums, flat, excluded, note.until])
     if isinstance(note, DigestRequest):
         return packb([ASK, VERSION, note.low, note.high])
     flat = [word for pair in note.pairs for word in pair]
@@ -116,9 +120,9 @@ def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply | None:
         raise ProtocolError(f"{what} is malformed: {error}") from error
 
 
-def _report(mode: int, index: int, sums: list[int], flat: list[int]) -> DigestReport:
+def _report(mode: int, index: int, sums: list[int], flat: list[int], *rest: Any) -> DigestReport:
     every = Sum(sums[2], sums[3]) if len(sums) == 4 else None
-    return DigestReport(MODES[mode], index, Sum(sums[0], sums[1]), every, _pairs(flat))
+    return DigestReport(MODES[mode], index, Sum(sums[0], sums[1]), every, _pairs(flat), *rest)
 
 
 def _decode_other(fields: Any, what: str) -> DigestReport | DigestRequest | DigestReply | None:
@@ -129,7 +133,7 @@ def _decode_other(fields: Any, what: str) -> DigestReport | DigestRequest | Dige
         return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
     # In a report, these four are the mode, the index, the sums and the pairs.
     low, high, first, second = convert(fields[2:6], _BODY, what)
-    if head.kind == REPORT:  # of a later release, with more fields
+    if head.kind == REPORT:  # of another release, with fewer or more fields
         return _report(low, high, first, second)
     if head.kind == ANSWER:
         return DigestReply(low, high, _pairs(first), second)
@@ -143,11 +147,14 @@ def _pairs(words: list[int]) -> list[tuple[int, int]]:
 class PeerDigests:
     """The result of comparing digests with one other node."""
 
-    __slots__ = ("agreed", "bases", "differs", "early", "mode", "waiting")
+    __slots__ = ("agreed", "bases", "differs", "early", "mode", "vouched", "waiting")
 
     def __init__(self) -> None:
         self.mode = ""  # empty until its first report
         self.agreed = 0  # the newest index at which its data were this node's
+        # Like `agreed`, by the reports that do not exclude us. The second number is the greater,
+        # the sooner that report came.
+        self.vouched = (0, 0)
         self.differs = 0  # the first index at which they were known not to be; 0: never
         self.early: dict[int, int] = {}  # digests of entries that are not applied here yet
         self.waiting: list[DigestReport] = []  # reports whose sums are for such entries
@@ -188,6 +195,9 @@ class DigestComparer:
         self._incarnations: dict[str, int] = {}
         self.voters: list[str] = []
         self._floor = 0  # earlier entries are not compared any more
+        self._settled = 0  # see `settled`; as it was when the voters last changed
+        self._agreements = 0  # counts the reports that have agreed
+        self.modes = [running_digest.mode]  # of this node and those that have reported
         self.waits = False  # we hold reports about entries not yet applied here
         # Some node holds back replies until the others have reported every entry.
         self.is_asked_for_all = running_digest.mode == ALL
@@ -198,6 +208,8 @@ class DigestComparer:
         We forget a node that has left, or has returned with new files and so a new incarnation.
         """
         now = list(members)
+        if self.voters:
+            self._settled = self.settled()
         self.voters = [nid for nid, _, votes in now if votes]
         incarnations = {nid: incarnation for nid, incarnation, _ in now if nid != self._nid}
         for nid in list(self._peers):
@@ -209,15 +221,24 @@ class DigestComparer:
     def forget(self) -> None:
         """Drop all differences, and ignore reports about the entries before the current one."""
         self._floor = self._running_digest.index
+        self._settled = 0
         for peer in self._peers.values():
             peer.differs = 0
             peer.bases.clear()
 
     def _update_flags(self) -> None:
-        """Recompute `waits` and `is_asked_for_all`, which are read too often to be properties."""
-        peers = self._peers.values()
-        self.waits = any(peer.early or peer.waiting for peer in peers)
-        self.is_asked_for_all = ALL in (self._running_digest.mode, *(peer.mode for peer in peers))
+        """Recompute the flags, which are read too often to be properties."""
+        modes = self.modes = [self._running_digest.mode]
+        self.waits = False
+        for peer in self._peers.values():
+            modes.append(peer.mode)
+            if peer.early or peer.waiting:
+                self.waits = True
+        self.is_asked_for_all = ALL in modes
+
+    def others(self) -> list[str]:
+        """The other members."""
+        return [*self._incarnations]
 
     @property
     def alone(self) -> bool:
@@ -233,6 +254,7 @@ class DigestComparer:
             peer = self._peers[nid] = PeerDigests()
         peer.mode = report.mode
         if report.mode == OFF:
+            self._update_flags()
             return
 
         # The other node may be ahead of us. `applied` compares that part when we get there.
@@ -283,6 +305,9 @@ class DigestComparer:
             peer.differ(report.index)
         elif whole or not peer.differs:
             peer.agreed = max(peer.agreed, report.index)
+            if report.index > peer.vouched[0] and self._nid not in report.excluded:
+                self._agreements += 1
+                peer.vouched = report.index, -self._agreements
             if whole and report.index > peer.differs:
                 peer.differs = 0
 
@@ -324,6 +349,32 @@ class DigestComparer:
             indexes.append(self._agreed_of(nid))
         return commit_index(indexes)
 
+    def confirmed(self) -> int:
+        """Like `agreed`, by only those reports that vouch for the data to this node."""
+        applied = self._running_digest.index
+        indexes = Numbers()
+        for nid in self.voters:
+            peer = self._peers.get(nid)
+            if peer is None:
+                indexes.append(applied if nid == self._nid else 0)
+            else:
+                indexes.append(applied if peer.mode == OFF else peer.vouched[0])
+        return commit_index(indexes) if self.voters else applied
+
+    def settled(self) -> int:
+        """The newest entry at which these or earlier voters had a majority for our data, or 0.
+
+        Agreements from before `forget` do not count, since our data may have been replaced.
+        """
+        index = max(self._settled, min(self.agreed(), self._running_digest.index))
+        return index if index >= self._floor else 0
+
+    def quickest_voters(self) -> list[str]:
+        """Just enough other voters for a majority: those that were first to confirm the most."""
+        peers, others = self._peers, [nid for nid in self.voters if nid != self._nid]
+        others.sort(key=lambda nid: peers[nid].vouched if nid in peers else (0, 0), reverse=True)
+        return others[: len(self.voters) // 2 + (self._nid not in self.voters)]
+
     def agreed_by_all(self) -> int:
         """The highest index up to which every voter is known to have this node's data."""
         return min(
@@ -338,7 +389,7 @@ class DigestComparer:
             return 0
         return NEVER if peer.mode == OFF else peer.agreed
 
-    def report(self) -> DigestReport:
+    def report(self, excluded: Sequence[str] = ()) -> DigestReport:
         """Build this node's report, and mark its new digests as reported."""
         running_digest = self._running_digest
         pairs = running_digest.take_fresh(PAIRS_MAX)
@@ -348,6 +399,7 @@ class DigestComparer:
             running_digest.sampled,
             running_digest.all,
             pairs,
+            excluded,
         )
 
 

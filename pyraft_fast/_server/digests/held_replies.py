@@ -1,27 +1,28 @@
-"""In digest mode `all`, holds back replies until a majority confirms the data behind them.
+"""Holds back a node's output until a majority confirms the data behind it.
 
-Each reply is tagged with the applied index at the time it was made. Replies are sent in order, once
-a majority of voters agrees up to that index. A reply that is not confirmed in time may be wrong, so
-its connection is closed instead. The client then cannot know whether its command has run.
+Suppose a handler stores 80 in entry 50 on this node, and 99 on the others. A repair will discard
+the 80, so no client may hear of it: neither in the handler's reply, nor in a read or a message. Any
+later command may depend on it, whatever its keys. So all output waits until entry 50 is confirmed.
+
+Output leaves in order. If it is not confirmed in time, its recipient gets UNCERTAIN instead.
 """
 
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
-from pyraft_fast._base.limits import OUTPUT_BYTES_MAX
 from pyraft_fast._server.bounds import ANSWER_SECONDS
-from pyraft_fast.errors import Uncertain
+from pyraft_fast.errors import ClusterDown, Loading, Uncertain
 
 UNCONFIRMED: Final = (
-    "no majority confirmed in time that it has the same data (--digests all); the command may "
-    "have been executed"
+    "no majority confirmed in time that it has the same data; the command may have been executed"
 )
+OUTAGES: Final = (ClusterDown, Loading, Uncertain)  # these replies say nothing about the data
 
 
 class ReplyRecipient(Protocol):
-    """The recipient of a held reply."""
+    """The recipient of a held reply. It must limit how much it leaves with the holder."""
 
     def release(self, answer: Any) -> None:
         """Send the reply."""
@@ -30,71 +31,62 @@ class ReplyRecipient(Protocol):
         """The reply will never be sent."""
 
 
-class HeldReply(NamedTuple):
-    """A reply that waits until a majority agrees up to the log index `due`."""
-
-    due: int
-    deadline: float
-    receiver: ReplyRecipient
-    answer: Any
-    nbytes: int
-
-
 class HeldReplies:
     """The queue of a node's held replies, oldest first. Loop thread only.
 
-    `applied` returns this node's applied index, and `agreed` the index up to which a majority has
-    the same data. `arm` starts the timer that calls `sweep`.
+    It calls `ask` when output begins to wait for an entry.
     """
 
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        applied: Callable[[], int],
-        agreed: Callable[[], int],
-        arm: Callable[[], None],
-    ) -> None:
-        self._loop = loop
-        self._applied = applied
-        self._agreed = agreed
-        self._arm = arm
-        self._held: deque[HeldReply] = deque()
-        self._nbytes = 0
+    def __init__(self, loop: asyncio.AbstractEventLoop, ask: Callable[[], None]) -> None:
+        self._time = loop.time
+        self._ask = ask
+        self._show: Callable[[HeldReplies | None], None] = lambda holder: None
+        self.is_active = False  # all output must go through `hold`
+        self._due = 0  # the entry that new output has to wait for
+        self._asked = 0  # `_due` at the last call of `ask`
+        # Each is (the entry that it waits for, since when, its recipient, the reply).
+        self._held: deque[tuple[int, float, ReplyRecipient, Any]] = deque()
         self._released_at = float("-inf")  # the loop's time when a reply was last confirmed
+
+    def attach(self, show: Callable[[HeldReplies | None], None]) -> None:
+        """Have `show` called with this object when it becomes active, and with None afterwards."""
+        self._show = show
 
     @property
     def idle(self) -> bool:
         """Whether nothing is on hold."""
         return not self._held
 
-    def hold(self, receiver: ReplyRecipient, answer: object, nbytes: int = 0) -> bool:
-        """Take over a reply, or return False if the caller may send it at once.
+    def waited_seconds(self, now: float) -> float:
+        """How long the oldest reply has been on hold."""
+        return now - self._held[0][1] if self._held else 0.0
 
-        If the queue is full, the reply is dropped and its recipient is told. That returns True too.
-        """
-        due = self._applied()
-        if not self._held and self._agreed() >= due:
-            return False
-        if self._nbytes + nbytes > OUTPUT_BYTES_MAX:
-            receiver.drop_replies(Uncertain(UNCONFIRMED))
-            return True
-        self._nbytes += nbytes
-        deadline = self._loop.time() + ANSWER_SECONDS
-        self._held.append(HeldReply(due, deadline, receiver, answer, nbytes))
-        self._arm()
-        return True
+    def require(self, index: int) -> None:
+        """Hold all output from now on, until entry `index` is confirmed."""
+        self._due = index
+        if not self.is_active:
+            self.is_active = True
+            self._show(self)
 
-    def release(self) -> None:
-        """Send the replies that are now confirmed."""
+    def hold(self, receiver: ReplyRecipient, answer: object) -> None:
+        """Take over a reply."""
+        self._held.append((self._due, self._time(), receiver, answer))
+        if self._asked != self._due:
+            self._asked = self._due
+            self._ask()
+
+    def confirm(self, index: int) -> None:
+        """Send the replies that wait for an entry up to `index`."""
         held = self._held
-        if not held:
-            return
-        agreed = self._agreed()
-        while held and held[0].due <= agreed:
-            first = held.popleft()
-            self._nbytes -= first.nbytes
-            self._released_at = self._loop.time()
-            first.receiver.release(first.answer)
+        if held and held[0][0] <= index:
+            self._released_at = self._time()
+        # A recipient may produce more output meanwhile, which must not overtake the rest.
+        while held and held[0][0] <= index:
+            _, _, receiver, answer = held.popleft()
+            receiver.release(answer)
+        if self.is_active and self._due <= index:
+            self.is_active = False
+            self._show(None)
 
     def sweep(self, now: float) -> None:
         """Drop the replies that have waited too long.
@@ -104,7 +96,7 @@ class HeldReplies:
         """
         if now < self._released_at + ANSWER_SECONDS:
             return
-        while self._held and self._held[0].deadline <= now:
+        while self.waited_seconds(now) >= ANSWER_SECONDS:
             self._drop_first()
 
     def drop(self) -> None:
@@ -113,6 +105,4 @@ class HeldReplies:
             self._drop_first()
 
     def _drop_first(self) -> None:
-        first = self._held.popleft()
-        self._nbytes -= first.nbytes
-        first.receiver.drop_replies(Uncertain(UNCONFIRMED))
+        self._held.popleft()[2].drop_replies(Uncertain(UNCONFIRMED))

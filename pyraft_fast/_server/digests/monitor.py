@@ -6,7 +6,7 @@ tells `_server.repair`, which may hold the clients, have us compare afresh, or s
 
 Two things can be held, independently of each other. *Clients* are held after a difference: while
 our `is_undecided` is set, the replica admits no commands on the data. *Replies* are held routinely,
-but only in mode `all`: the `holder` keeps each until a majority agrees up to its entry.
+until a majority has the same outcome of the newest handler (`confirmations`).
 """
 
 import asyncio
@@ -22,11 +22,11 @@ from pyraft_fast._server.digests.comparer import (
     decode,
     encode,
 )
+from pyraft_fast._server.digests.confirmations import Confirmations
 from pyraft_fast._server.digests.culprit import CulpritSearch
-from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.digests.marker import mark_diverged, restart_advice
 from pyraft_fast._server.digests.peers import Peers
-from pyraft_fast._server.digests.running_digest import ALL, RunningDigest
+from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
@@ -52,9 +52,10 @@ CURE: Final = (
 class DivergenceMonitor:
     """Compares this node with the others, and holds its clients. Loop thread only.
 
-    It calls into the replica through four functions:
+    It calls into the replica through five functions:
 
     - `arm` starts the timer that calls `sweep`.
+    - `recorded_index` returns the last entry that an earlier run has applied.
     - `on_wrong` must discard all replies that have not been sent yet.
     - `on_hold_changed` says that `is_undecided` has changed.
     - `on_difference` says that some node differs. It is called repeatedly while that lasts.
@@ -69,12 +70,12 @@ class DivergenceMonitor:
         link: Link,
         state: ReplicaState,
         arm: Callable[[], None],
+        recorded_index: Callable[[], int],
         on_wrong: Callable[[], None],
         on_hold_changed: Callable[[], None],
         on_difference: Callable[[], None],
     ) -> None:
-        mode = settings.digests
-        self.running_digest = RunningDigest(mode, host.store)
+        self.running_digest = RunningDigest(settings.digests, host.store)
         self.comparer = DigestComparer(host.nid, self.running_digest)
         self.search = CulpritSearch(self.running_digest, link.send_note)
         self.peers = Peers(loop.time)
@@ -83,12 +84,10 @@ class DivergenceMonitor:
         self._on_hold_changed = on_hold_changed
 
         self.is_undecided = False  # clients are held, because this node may be wrong
-        self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
-        self.holder: HeldReplies | None = None
-        if mode == ALL:
-            self.holder = HeldReplies(
-                loop, lambda: self.running_digest.index, lambda: self.agreed, arm
-            )
+        self.confirmations = Confirmations(
+            host.nid, loop, link, state, self.running_digest, self.comparer, arm, recorded_index
+        )
+        self.holder = self.confirmations.holder
 
         self._host = host
         self._loop = loop
@@ -107,6 +106,7 @@ class DivergenceMonitor:
             (member.nid, member.incarnation, member.role == "voter") for member in members.members
         )
         self.running_digest.members_changed(is_alone=self.comparer.alone)
+        self.confirmations.members_changed()
         self._changed()
 
     def turn(self) -> None:
@@ -119,6 +119,7 @@ class DivergenceMonitor:
             and not self._state.is_halted
         ):
             self._compared_index = running_digest.index
+            self.confirmations.answer()
             waited = comparer.waits  # some reports are about entries that we had not applied yet
             if waited:
                 comparer.applied()
@@ -134,17 +135,18 @@ class DivergenceMonitor:
                 wait = self._reported_at + REPORT_SECONDS - self._loop.time()
                 self._loop.call_later(max(wait, 0.0), self._send_late)
 
-            # In mode `all`, our own progress may complete a majority, as it does for a sole voter.
-            if waited or self.holder is not None:
+            # A node in mode `off` agrees with anything, so our progress may complete a majority.
+            if waited or OFF in comparer.modes:
                 self._changed()
 
         # To save time, the replica skips this method while the flag is off. A new digest or a
         # report from another node turns it on again.
-        running_digest.monitor_ran(has_more_work=comparer.waits or comparer.is_asked_for_all)
+        is_awaited = comparer.is_asked_for_all or bool(self.confirmations.requests)
+        running_digest.monitor_ran(comparer.waits or is_awaited)
 
     def _is_due(self) -> bool:
-        """Whether to report now. Reports are batched unless replies are waiting for them."""
-        return self.holder is not None or self._loop.time() - self._reported_at >= REPORT_SECONDS
+        """Whether the last report is old enough for another."""
+        return self._loop.time() - self._reported_at >= REPORT_SECONDS
 
     def _send_late(self) -> None:
         """Send the report that `turn` has put off, unless another has covered its entries."""
@@ -155,6 +157,7 @@ class DivergenceMonitor:
     def tick(self) -> None:
         """Repeat our report and our questions about once a second, since notes can be lost."""
         if not self._state.is_halted:
+            self.confirmations.exclude_silent()
             self._send_report()
             self._release_if_confirmed()  # a sole voter gets no report that would do it
         if not self.search.names:
@@ -166,7 +169,7 @@ class DivergenceMonitor:
         if self.comparer.alone:
             self.running_digest.take_fresh(0)  # discards them, or they would pile up
         elif not self._state.is_partial():
-            self._link.send_note("", encode(self.comparer.report()))
+            self._link.send_note("", encode(self.comparer.report(self.confirmations.excluded())))
 
     def receive(self, nid: str, data: bytes) -> None:
         """Handle a note from another node."""
@@ -184,6 +187,7 @@ class DivergenceMonitor:
         if isinstance(note, DigestReport):
             self.peers.reported(nid, note.index)
             if not self._state.is_halted:
+                self.confirmations.receive(nid, note)
                 self.comparer.receive(nid, note)
                 self.running_digest.report_arrived()
                 self._changed()
@@ -197,22 +201,20 @@ class DivergenceMonitor:
         comparer = self.comparer
         if self._state.is_halted or self._state.is_partial():
             return
-        if self.running_digest.mode == ALL:
-            self.agreed = comparer.agreed()
 
         differing = comparer.differing()
-        for nid in sorted(differing.keys() - self._warned):
-            self._warn(nid, differing[nid].differs)
-            self.search.begin(nid, differing[nid])
-        self._warned = set(differing)
-
         if differing:
+            for nid in sorted(differing.keys() - self._warned):
+                self._warn(nid, differing[nid].differs)
+                self.search.begin(nid, differing[nid])
+            self._warned = set(differing)
             self._on_difference()
-        elif self.search.index:
+        elif self._warned or self.search.index:
+            self._warned.clear()
             self.search.clear()
+            self.confirmations.end_tie()
         self._release_if_confirmed()
-        if self.holder is not None:
-            self.holder.release()
+        self.confirmations.release()
 
     def _release_if_confirmed(self) -> None:
         """End a `hold` if a majority has confirmed the data, and no newer difference is open."""
@@ -248,7 +250,15 @@ class DivergenceMonitor:
         self.comparer.forget()
         self.search.clear()
         self._warned.clear()
+        self.peers.forget_stuck()
+        self.confirmations.end_tie()
         self._loop.call_soon(self.tick)
+
+    def snapshot_loaded(self, has_handlers: bool) -> None:
+        """Start again with other data. `has_handlers` says that handlers may have made them."""
+        self.holder.drop()  # the data that those replies came from can no longer be confirmed
+        self.running_digest.require_confirmation(self.running_digest.index, has_handlers)
+        self.forget()
 
     def halt(self, text: str, describe: Callable[[], str]) -> None:
         """Stop serving at once, write the divergence marker, and exit after HALT_SECONDS.
@@ -273,15 +283,11 @@ class DivergenceMonitor:
 
     def stop(self) -> None:
         """Drop all unconfirmed replies, because the node is stopping."""
-        if self.holder is not None:
-            self.holder.drop()
+        self.holder.drop()
 
     def sweep(self, now: float) -> bool:
         """Drop replies that were held too long. Returns whether any are still held."""
-        if self.holder is None:
-            return False
-        self.holder.sweep(now)
-        return not self.holder.idle
+        return self.confirmations.sweep(now)
 
     def info(self) -> dict[str, object]:
         """Return the fields about digests and repairs for INFO."""

@@ -6,10 +6,6 @@ reveals nothing. The record does, before the node answers anybody. The node then
 (`upgrades.apply_stall`): it fetches the data from another node, or asks its operator if no node has
 them. A single node exits.
 
-Handlers written for pyraft often call `time.time()`, and their node must still be able to restart.
-So a single node merely warns if a handler may be the cause, and no file of the program has changed.
-This exception does not apply with `--on-divergence stop`, or under `pyraft-fast dev`.
-
 Under `pyraft-fast dev`, which restarts the nodes after each edit, the records have a second use: an
 edited handler may replay the log for as long as its outcomes match them.
 
@@ -38,20 +34,19 @@ from pyraft_fast._server.upgrades.programs import CannotApply, has_command
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.history import HistoryFiles
-from pyraft_fast._storage.names import NodeFile, segments
+from pyraft_fast._storage.names import segments
 from pyraft_fast._storage.outcomes import (
     OutcomeFiles,
     RecordedOutcomes,
     encode_outcomes,
 )
-from pyraft_fast._storage.program_files import ProgramFiles
 from pyraft_fast.future import run_serving_callback
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
 CURE: Final = (
     "The command probably depends on something outside the log that has changed, such as a "
-    "setting, the time zone or the processor. Undo that change, start the node and stop it cleanly "
-    "(Ctrl-C or SIGTERM), so that its commands need not run again"
+    "module, a file, a setting, the time zone or the processor. Undo that change, start the node "
+    "and stop it cleanly (Ctrl-C or SIGTERM), so that its commands need not run again"
 )
 
 
@@ -82,11 +77,8 @@ class OutcomeLog:
         versions: Versions,
         stall: ApplyStall,
         disk: Disk,
-        module_checksums: Callable[[], dict[str, int]],
         wall_ms: Callable[[], int],
     ) -> None:
-        path = NodeFile.MODULES.path(settings.folder, host.nid)
-        self._program_files = ProgramFiles(disk, path, module_checksums)
         self._history = HistoryFiles(disk, settings.folder, host.nid, wall_ms)
         self._disk = disk
         self._host = host
@@ -123,14 +115,7 @@ class OutcomeLog:
         except OSError as error:
             self._warn_of_disk(error)
 
-        # If the program has write handlers, take the checksums of its files now. Later, clients
-        # would have to wait for that, and a deployment may have replaced the files.
-        self._program_files.read()
         self._versions.refresh()
-        if not all(
-            map(self._versions.announcer.machines.machine_of, self._versions.announcer.mine.offers)
-        ):
-            self._program_files.loaded()
         self._versions.chooser.set_comparing(
             is_under_dev() and snapshot_index < self.recorded_index
         )
@@ -165,7 +150,7 @@ class OutcomeLog:
         # This is (machines, keys), or None if no record covers the entry in this term.
         recorded = self._recorded.take(index, term, has_outcome)
         if recorded is not None and recorded != (machines, keys):
-            return self._excuse_or_stall(index, is_machine=recorded[0] != machines)
+            return self._excuse_or_stall(index)
 
         if keys and self._may_hide_edit():
             text = (
@@ -198,39 +183,25 @@ class OutcomeLog:
         error = CannotApply(text, index, is_begun=True, is_applied=True, cure=cure)
         self._stall.defer(partial(_raise, error))
 
-    def _excuse_or_stall(self, index: int, is_machine: bool) -> bool:
+    def _excuse_or_stall(self, index: int) -> bool:
         """Handle an outcome that differs from the record. Return whether the node may go on.
 
         If so, this logs a warning, and the caller records the new outcome. If not, the node stalls
-        after the entry. `is_machine` says that the digest of the machines differs.
+        after the entry.
         """
         names = sorted(set(self._outcome.log[::2]))  # the list alternates names and digests
         what = " or ".join(map(repr, names[:NAMES_SHOWN])) or "a built-in command"
         text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
         versions = self._versions
 
-        # A single node only warns if an unedited handler may be the cause, since that may simply
-        # have read the clock. `is_plain` says that handlers have run and that no machine differs.
-        is_plain = self._outcome.has_handlers and not is_machine
-        is_edited = any(has_command(versions.chooser.on_probation, name) for name in names)
-        is_strict = self._settings.on_divergence == "stop" or is_under_dev()
-        only_warns = is_plain and not (is_edited or is_strict or versions.announcer.has_others)
-        if only_warns and (changed := self._program_files.changed()):
-            text += f", and the code of {', '.join(changed[:NAMES_SHOWN])} has changed since"
-            only_warns, is_edited = False, True
-
-        if not (versions.chooser.may_accept or only_warns):
+        if not versions.chooser.may_accept:
+            is_edited = any(has_command(versions.chooser.on_probation, name) for name in names)
             self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
             return False
 
         if what not in self._warned:
             self._warned.add(what)
-            advice = ". With --on-divergence stop, the node would not have started"
-            self._host.log_warn(
-                f"{text}, so acknowledged data have changed; a write handler must depend on "
-                "nothing but its arguments and the data (see node.now() and node.random)"
-                + ("" if versions.chooser.may_accept else advice)
-            )
+            self._host.log_warn(f"{text}; accepting the new results")
         return True
 
     def export(self, first: int, last: int) -> bytes:
@@ -249,15 +220,6 @@ class OutcomeLog:
 
     def write(self) -> None:
         """Write the new records, before the replies to their entries are sent."""
-        # Record the checksums of the program's files only after the replay has passed. If it fails
-        # because of an edit, the next start must see that edit too, or it would merely warn.
-        is_replayed = self._since > self.recorded_index or self._versions.chooser.may_accept
-        if is_replayed and self._outcome.has_handlers:
-            try:
-                self._program_files.record()
-            except OSError as error:
-                self._warn_of_disk(error)
-
         if self._append() and not self._will_sync and self._settings.fsync != "never":
             self._will_sync = True
             self._loop.call_later(SYNC_SECONDS, self._sync)

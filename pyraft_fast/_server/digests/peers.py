@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb, unpackb
+from pyraft_fast._server.digests.ties import Testimony
 
 STUCK_NOTE: Final = [6, 2]  # kind and version
 STUCK_SECONDS: Final = 0.5  # for which such a note is valid
@@ -34,9 +35,9 @@ class Stuck(NamedTuple):
     entry: int = 0  # the index at which it has stalled
     address: str = ""  # where an operator can send RAFT.ACCEPT
 
-    def encode(self) -> bytes:
-        """Encode the note in msgpack."""
-        return packb([*STUCK_NOTE, *self])
+    def encode(self, testimony: Testimony | None = None) -> bytes:
+        """Encode the note in msgpack. A node in a tie adds its testimony."""
+        return packb([*STUCK_NOTE, *self, *([] if testimony is None else [[*testimony]])])
 
 
 class Peers:
@@ -46,6 +47,7 @@ class Peers:
         self._clock = clock
         self._reports: dict[str, tuple[int, float]] = {}  # by node: (index, when that expires)
         self._stuck: dict[str, tuple[Stuck, float]] = {}  # by node: (note, when that expires)
+        self._testimonies: dict[str, Testimony] = {}  # by node, from those notes
 
     def reported(self, nid: str, index: int) -> None:
         """Record that a node has just reported its digests up to `index`."""
@@ -57,6 +59,18 @@ class Peers:
         if fields[:2] == STUCK_NOTE:
             stuck = convert(fields[2:5], Stuck, "a note of a node that is stuck")
             self._stuck[nid] = stuck, self._clock() + STUCK_SECONDS
+            self._testimonies.pop(nid, None)
+            if len(fields) > 5:
+                self._testimonies[nid] = convert(fields[5], Testimony, "a testimony")
+
+    def testimonies(self, nids: Collection[str]) -> dict[str, Testimony]:
+        """Return the testimonies in the unexpired notes of these nodes."""
+        stuck = self.stuck(nids)
+        return {nid: one for nid, one in self._testimonies.items() if nid in stuck}
+
+    def forget_stuck(self) -> None:
+        """Drop the notes, which a repair has made obsolete."""
+        self._stuck.clear()
 
     def stuck(self, nids: Collection[str]) -> dict[str, Stuck]:
         """Return the unexpired notes of these nodes, by node id."""

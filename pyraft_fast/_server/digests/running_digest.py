@@ -17,10 +17,12 @@ into a handler.
 from array import array
 from bisect import bisect_right
 from collections import deque
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._native._keyspace import DigestedCommand, mix
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._store import rules
 from pyraft_fast._store.store import Store
 
 OFF: Final = "off"
@@ -72,6 +74,10 @@ class RunningDigest:
         self.every = {OFF: 0, SAMPLED: SAMPLE_EVERY, ALL: 1}[mode]
         self.count = 0  # entries digested since the start
         self.index = 0  # of the last entry that was applied, digested or not
+        # The newest entry that a majority must confirm before any output leaves. That is one with
+        # the outcome of a plain handler, or in mode `all` any entry.
+        self.due = 0
+        self._on_due: Callable[[int], None] | None = None
         self._since = self._total = 0  # the sum over every 16th entry and all outcomes
         self._all_since = self._all_total = 0  # and in mode `all` over all of them
 
@@ -92,6 +98,19 @@ class RunningDigest:
 
     def members_changed(self, is_alone: bool) -> None:
         self.has_peers = not is_alone
+
+    def tell_due(self, on_due: Callable[[int], None] | None) -> None:
+        """Have `on_due` called with each new value of `due`."""
+        self._on_due = on_due
+
+    def require_confirmation(self, index: int, has_handlers: bool) -> None:
+        """Make an entry `due`, if it needs that. `has_handlers` says that any has run in it."""
+        is_final = has_handlers and self._store.level >= rules.FINAL_REPLIES
+        if self.every == 1 or (is_final and self.every):
+            self.due = index
+            if self._on_due is not None:
+                self._on_due(index)
+                self.needs_monitor = True
 
     def report_arrived(self) -> None:
         self.needs_monitor = bool(self.every)
@@ -117,6 +136,9 @@ class RunningDigest:
 
     def end(self, index: int) -> None:
         """Add the entry that was just applied to the sums, and remember its digests."""
+        has_handlers = self._store.outcome.has_handlers
+        if has_handlers or self.every == 1:
+            self.require_confirmation(index, has_handlers)
         outcome, log = self._store.outcome.take()  # `log` is [command name, digest, ...]
         if not self.every:
             return
@@ -212,6 +234,11 @@ class RunningDigest:
         pairs = ((index, known[index][0]) for index in found)
         return [(index, digest) for index, digest in pairs if digest is not None][:most]
 
+    def totals_from(self, index: int) -> list[tuple[int, int]]:
+        """(index, sum `sampled`) of the known entries, from the one that has the sum at `index`."""
+        first = max(bisect_right(self._order, index) - 1, 0)
+        return [(at, self._known[at][1]) for at in list(self._order)[first:]]
+
     def details(self, index: int) -> EntryDetails | None:
         """The commands of an entry, if they are still known."""
         known = self._details.get(index)
@@ -233,6 +260,16 @@ class RunningDigest:
         if not self.every:
             return ()
         return (*self.sampled, *(self.all or ()))
+
+    def saved_at(self, index: int) -> tuple[int, ...]:
+        """Like `saved`, for an earlier entry. The result is empty if its sums are not known."""
+        known = self.at(index)
+        return () if known is None else (*known.sampled, *(known.every or ()))
+
+    def matches(self, index: int, saved: list[int]) -> bool:
+        """Whether the sums at `index` are known to be those that another node `saved` there."""
+        mine = self.saved_at(index)
+        return bool(mine and saved) and all(a == b for a, b in zip(mine, saved, strict=False))
 
     def differs(self, index: int, saved: list[int]) -> bool:
         """Whether the sums at `index` are known to differ from what another node `saved` there.

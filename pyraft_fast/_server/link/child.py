@@ -133,9 +133,9 @@ class ConsensusChild:
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         self._send(REQUESTS[request.name](request_id, *request.fields))
 
-    def send_peer_message(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
         if len(self._backlog) < BACKLOG_PARTS_MAX:
-            self._send(pipe.Digests(nid, note))
+            self._send(pipe.Digests(nid, note, awaited))
 
     def shutdown(self) -> None:
         self._send(pipe.Shutdown())

@@ -92,10 +92,13 @@ class Link:
         )
         self.ask(future, ConsensusRequest("transfer", [nid]))
 
-    def send_note(self, nid: str, note: bytes) -> None:
-        """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""
+    def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
+        """Send a note to the serving side of node `nid`, or of all nodes. It may be lost.
+
+        With `awaited`, both nodes get the entries up to that one without the usual delays.
+        """
         if (process := self._state.consensus) is not None:
-            process.send_peer_message(nid, note)
+            process.send_peer_message(nid, note, awaited)
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the log's clock; see `clocks`."""

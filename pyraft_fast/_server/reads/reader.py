@@ -53,7 +53,6 @@ class Reader:
         read_queue: ReadQueue,
         stopwatch: Stopwatch,
         output: OutputStage,
-        holder: HeldReplies | None = None,
     ) -> None:
         self.host = host
         # These are cached, since looking them up would cost a single GET a tenth of its
@@ -69,13 +68,16 @@ class Reader:
         self.read_queue = read_queue
         self.stopwatch = stopwatch
         self.output = output
-        # In digest mode `all`, connections and calls leave their answers with the holder until a
-        # majority has the same digest. The reader itself does not use it.
-        self.holder = holder
+        # This is set while the data await a majority's confirmation. Connections and calls must
+        # then leave their answers with it. The reader itself does not use it.
+        self.holder: HeldReplies | None = None
         self.postponed: list[Requester] = []  # their reads run when the data are complete
         self.reading = False  # read handlers are running
         self.alone = False  # an admin command is running, and may send commands of its own
         self._patient_until = 0.0
+
+    def hold_output(self, holder: HeldReplies | None) -> None:
+        self.holder = holder
 
     def run_alone(self, requester: Requester, command: BoundCommand, words: Words) -> object:
         """Run an admin command now, at the newest time that this node knows."""

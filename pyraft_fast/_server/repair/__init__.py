@@ -21,5 +21,6 @@ Both modules run in the serving loop's thread, and keep these rules:
 - A node answers no client from data that a declaration has overruled.
 - A node declares its data only if a majority has them too, or if a majority says that it is
   *stuck*, which means that it waits for the others. A node that is cut off decides nothing.
-- A repair may discard results that a client has seen, so nodes warn until an operator clears it.
+- A repair discards no result that a majority has confirmed, unless an operator accepts that.
+- A repair shows that a program or a host is at fault, so nodes warn until an operator clears it.
 """

@@ -7,7 +7,8 @@ If there is none, waiting would never end. So stalled nodes send each other `Stu
 choose the one that got furthest among those that can go on. That node keeps its own data, and
 becomes the source for the others. It does so:
 
-- by itself, if a repair declared the data of a node that has since lost them;
+- by itself, if a repair declared the data of a node that has since lost them, and no confirmed
+  result of a handler is lost with those;
 - with an operator's consent (RAFT.ACCEPT or `--accept-changes`), if the log now has other results
   than those that were acknowledged.
 
@@ -48,10 +49,20 @@ class Overruled(CannotApply):
     """A repair has declared other data than this node's."""
 
 
+class HarmlesslyOverruled(Overruled):
+    """The same, if this node has every result of a handler that a client may know."""
+
+
 def nodes(nids: Iterable[str]) -> str:
     """Name some nodes in a message."""
     shown = sorted(nids)
     return f"node{'s' if len(shown) > 1 else ''} {', '.join(shown)}"
+
+
+def accept_command(address: str) -> str:
+    """The shell command by which an operator lets the data of the node at `address` count."""
+    host, port = parse_address(address)
+    return shlex.join(["redis-cli", "-h", host, "-p", str(port), "RAFT.ACCEPT"])
 
 
 class Reload:
@@ -166,7 +177,7 @@ class Reload:
 
         if is_chosen and may_accept:
             self.accept()
-        elif is_chosen and isinstance(error, Overruled):
+        elif is_chosen and isinstance(error, HarmlesslyOverruled):
             # The declared data are lost, so ours replace them without an operator's consent. A time
             # of 0 makes the next poll call `_fetch` at once, with this node as its source.
             self._host.log_error(KEPT)
@@ -186,15 +197,14 @@ class Reload:
         can_go_on = best.rank != CANNOT_GO_ON
         text += dev_advice(can_go_on) if is_under_dev() else error.cure
         if can_go_on and not is_under_dev():
-            host, port = parse_address(best.address)
-            command = shlex.join(["redis-cli", "-h", host, "-p", str(port), "RAFT.ACCEPT"])
+            command = accept_command(best.address)
             text += f". Or accept the new results in place of the acknowledged ones: `{command}`"
         self._log_once(self._host.log_error, text)
 
     def _is_advice_due(self, error: CannotApply, is_majority: bool) -> bool:
         if not is_majority:
             wait_seconds = HELP_SECONDS
-        elif isinstance(error, Overruled):
+        elif isinstance(error, HarmlesslyOverruled):
             wait_seconds = SOURCE_SECONDS + 1  # by then, the chosen node has gone on by itself
         else:
             wait_seconds = SOURCE_SECONDS

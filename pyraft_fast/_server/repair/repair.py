@@ -4,7 +4,9 @@
                          this twice within an hour is suspended. For other causes, the second time
                          stops the outvoted node.
     no majority agrees   The nodes hold their clients and tell each other that they are stuck. When
-                         a majority is stuck, the leader declares its data and suspends the culprit.
+                         a majority is stuck, a node that has every confirmed result declares its
+                         data and suspends the culprit (`digests.ties`). If only a silent voter
+                         can tell which node that is, they wait for it, or for RAFT.ACCEPT.
 
 Any voter declares if the leader has not done so in time. The first entry takes effect. Each node
 that applies it checks whether it has the declared data. If not, it keeps a snapshot for inspection,
@@ -13,6 +15,7 @@ a wrong source show up as another difference.
 """
 
 import asyncio
+from collections.abc import Collection
 from functools import partial
 from itertools import starmap
 from typing import Final
@@ -23,9 +26,19 @@ from pyraft_fast._server.cluster.availability import Availability, Standing
 from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.digests.monitor import CURE
 from pyraft_fast._server.digests.peers import Stuck
+from pyraft_fast._server.digests.ties import judge
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Reload, nodes
+from pyraft_fast._server.repair.reload import (
+    HELP_SECONDS,
+    KEPT,
+    POLL_SECONDS,
+    HarmlesslyOverruled,
+    Overruled,
+    Reload,
+    accept_command,
+    nodes,
+)
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.programs import has_command
 from pyraft_fast._storage.names import NodeFile
@@ -41,7 +54,6 @@ FOLLOWER_SECONDS: Final = 1.0  # before another voter does
 AGAIN_SECONDS: Final = 2.0  # before a declaration is repeated
 VALID_MS: Final = 5000  # for a declaration to reach the log
 REMIND_SECONDS: Final = 600.0
-LOSS: Final = "Results that some node acknowledged just before may have been discarded"
 
 
 class Repair:
@@ -78,12 +90,23 @@ class Repair:
         self._will_check = False  # a call of `_check` is scheduled
         self._undecided_at: float | None = None  # since when no majority is on this node's side
         self._due_at: float | None = None  # since when this node could declare
+        self._awaited: Collection[str] = ()  # the silent voters that alone can end a tie
+        self._is_advised = False  # the operator has been told how to end this tie
+        self._is_accepted = False  # and has chosen this node's data
         # When a majority last overruled us without a culprit, and when we last warned of a repair.
         self._outvoted_at = self._reminded_at = -float("inf")
 
     def begin(self) -> None:
         """Act on repair entries from now on. Tools that replay a node's files do not call this."""
-        self._repairs.attach_node(on_entry=self._on_entry, accept=self._reload.accept)
+        self._repairs.attach_node(on_entry=self._on_entry, accept=self._accept)
+
+    def _accept(self) -> None:
+        """Let this node's data count, at the risk of acknowledged results. This is RAFT.ACCEPT."""
+        if not self._awaited:
+            self._reload.accept()
+            return
+        self._host.log_warn(f"no longer waiting for {nodes(self._awaited)}; these data will count")
+        self._is_accepted = True
 
     def second_passed(self) -> None:
         """End the suspensions that are over, and remind the operator of uncleared repairs."""
@@ -118,7 +141,7 @@ class Repair:
         """Log the warning about a repair, and start the time until the next reminder."""
         self._reminded_at = self._loop.time()
         self._host.log_error(
-            f"data were repaired: {text}. {LOSS}. {CURE}. Check the data, and send RAFT.REPAIR "
+            f"data were repaired: {text}. {CURE}. Check the data, and send RAFT.REPAIR "
             "CLEAR to end this warning"
         )
 
@@ -170,24 +193,29 @@ class Repair:
         They could if a majority has confirmed them past every difference, or is deadlocked.
         """
         differing = self._comparer.differing()
+        self._awaited = ()
         has_usable_data = not (self._stall or self._state.is_partial())
         if not (self._will_check and differing and has_usable_data):
-            self._undecided_at = None
+            self._end_tie()
             return False
 
         if self._comparer.is_undecided():
             if self._undecided_at is None:
                 self._undecided_at = now
-            return self._is_deadlocked(now - self._undecided_at)
+            return self._may_break_tie(now - self._undecided_at)
 
-        self._undecided_at = None
+        self._end_tie()
         return self._comparer.agreed() >= max(peer.differs for peer in differing.values())
 
-    def _is_deadlocked(self, waited: float) -> bool:
-        """Act on `waited` seconds without a majority. Return whether most voters are stuck too.
+    def _end_tie(self) -> None:
+        self._undecided_at = None
+        self._is_advised = self._is_accepted = False
+
+    def _may_break_tie(self, waited: float) -> bool:
+        """Act on `waited` seconds without a majority. Return whether this node's data may count.
 
         Suppose nodes 1 and 2 differ, and node 3 is down. After UNDECIDED_SECONDS both hold their
-        clients. After TIE_SECONDS they give up on node 3, and tell each other that they are stuck.
+        clients. After TIE_SECONDS they tell each other that they are stuck, with their testimony.
         A node that is already outvoted has nobody to wait for, and says so at once.
         """
         monitor, comparer = self._monitor, self._comparer
@@ -200,9 +228,28 @@ class Repair:
 
         if waited < TIE_SECONDS and not comparer.outvoted_by():
             return False
-        # Our own note is not among the peers', so the count below adds 1 for this node.
-        self._link.send_note("", Stuck().encode())
-        return 1 + len(monitor.peers.stuck(comparer.voters)) > len(comparer.voters) // 2
+        # A testimony holds until the repair, so a node that wants none gives none.
+        mine = monitor.confirmations.testify() if self._is_enabled else None
+        self._link.send_note("", Stuck().encode(mine))
+
+        others = [nid for nid in comparer.voters if nid != self._host.nid]
+        if mine is None or len(others) == len(comparer.voters):  # only voters declare
+            return False
+        if 1 + len(monitor.peers.stuck(others)) <= len(comparer.voters) // 2:
+            return False
+        verdict = judge(mine, monitor.running_digest, others, monitor.peers.testimonies(others))
+        self._awaited = verdict.awaited
+        if verdict.awaited and waited >= HELP_SECONDS and not self._is_advised:
+            self._advise()
+        return verdict.may_count or self._is_accepted
+
+    def _advise(self) -> None:
+        self._is_advised = True
+        self._host.log_error(
+            f"a handler's result differs on {nodes(self._comparer.differing())}, and clients may "
+            f"have been given that one. First start {nodes(self._awaited)}, if you can. Or accept "
+            f"this node's result in its place: `{accept_command(self._settings.addr)}`"
+        )
 
     def _declare(self, is_majority: bool) -> None:
         """Propose that this node's data count. `is_majority` says that a majority has them."""
@@ -215,12 +262,19 @@ class Repair:
         culprit = self._culprit()
         suspects = self._suspects() if culprit == FULL_CHECK else []
 
+        # A majority's data are declared as of the last entry that it has agreed on. If we have
+        # gone wrong since, the nodes that have confirmed a later result must not be overruled.
+        running_digest = self._monitor.running_digest
+        at = min(self._comparer.agreed(), running_digest.index)
+        if not (is_majority and running_digest.saved_at(at)):
+            at = running_digest.index
+
         declaration = Declaration(
             number=self._repairs.count + 1,
             deadline_ms=self._clocks.now_ms() + VALID_MS,
             nid=self._host.nid,
-            at=self._monitor.running_digest.index,
-            sums=[*self._monitor.running_digest.saved()],
+            at=at,
+            sums=[*running_digest.saved_at(at)],
             is_majority=is_majority,
             culprit=culprit,
             text=self._describe(is_majority, culprit, suspects),
@@ -303,12 +357,17 @@ class Repair:
         """Act on a declaration. Raises Overruled, which stalls the node, if it has other data."""
         monitor, index = self._monitor, self._monitor.running_digest.index
         # We have other data if we know that the declaring node differs from us, or if our sums at
-        # its index are not the declared ones.
-        is_wrong = declaration.nid in self._comparer.differing()
-        is_wrong = is_wrong or monitor.running_digest.differs(declaration.at, declaration.sums)
+        # its index are not the declared ones. A difference that began after a majority's index is
+        # left to the next repair.
+        running_digest, at, sums = monitor.running_digest, declaration.at, declaration.sums
+        is_later = declaration.is_majority and running_digest.matches(at, sums)
+        is_wrong = declaration.nid in self._comparer.differing() and not is_later
+        is_wrong = is_wrong or running_digest.differs(at, sums)
+        has_confirmed_results = running_digest.due <= self._comparer.settled()
 
         monitor.forget()
-        self._undecided_at = self._due_at = None
+        self._end_tie()
+        self._due_at = None
         self._warn_of_repair(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
 
@@ -340,10 +399,11 @@ class Repair:
                 monitor.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
 
-        # Clients may have seen our results, so keep a copy for the operator to inspect.
+        # Keep a copy of our results, which helps the operator to find the cause.
         path = NodeFile.DISCARDED.path(self._settings.folder, self._host.nid)
         self._reload.allow_snapshot()
         self._saving.write_aside(path)
         text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
         cure = "If you have changed the code or a setting, undo that on one node and start it"
-        raise Overruled(text, index, is_begun=True, is_applied=True, cure=cure)
+        overruled = HarmlesslyOverruled if has_confirmed_results else Overruled
+        raise overruled(text, index, is_begun=True, is_applied=True, cure=cure)

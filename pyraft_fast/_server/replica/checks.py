@@ -28,6 +28,7 @@ class CheckSubsystem(Subsystem):
 
     def __init__(self, context: Context, agreement: AgreementSubsystem, owner: CheckOwner) -> None:
         host, loop, settings, system = context.host, context.loop, context.settings, context.system
+        self._store, self._versions = host.store, agreement.versions
         self.monitor = DivergenceMonitor(
             host,
             loop,
@@ -36,6 +37,7 @@ class CheckSubsystem(Subsystem):
             context.link,
             context.state,
             context.sweep_soon,
+            recorded_index=lambda: self.outcomes.recorded_index,
             on_wrong=owner.data_are_wrong,
             on_hold_changed=owner.update_loading,
             on_difference=owner.data_differ,
@@ -47,7 +49,6 @@ class CheckSubsystem(Subsystem):
             agreement.versions,
             agreement.stall,
             system.disk,
-            system.module_checksums,
             system.wall_ms,
         )
 
@@ -63,7 +64,8 @@ class CheckSubsystem(Subsystem):
         self.monitor.members(members)
 
     def snapshot_loaded(self) -> None:
-        self.monitor.forget()  # its comparisons were about the old data
+        machine_of = self._versions.announcer.machines.machine_of
+        self.monitor.snapshot_loaded(not all(map(machine_of, self._store.agreement.commands)))
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.monitor.tick()

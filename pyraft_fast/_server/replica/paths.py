@@ -55,8 +55,8 @@ class PathSubsystem(Subsystem):
             self.read_queue,
             self._dispatch_table.stopwatch,
             self.output,
-            checks.monitor.holder,
         )
+        checks.monitor.holder.attach(self.reader.hold_output)
 
     def consensus_ready(self, ready: Ready) -> None:
         consensus = self._link.process

@@ -17,7 +17,7 @@ it falls too far behind, so that a slow client cannot fill the owner's memory.
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
@@ -28,7 +28,7 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.shared_node.channel import Channel, answer_frame, frame
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.store import Store
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.store_view import StoreView
@@ -95,7 +95,7 @@ class Journal:
     def replaced(self) -> None:
         """Invalidate all mirrors, because the state has changed as a whole."""
         self._updates = []
-        soon(self._loop, self._send, None)
+        self._publish(self._send, None)
 
     def _add(self, part: StoreView, *update: object) -> None:
         if self.subscribers:
@@ -113,7 +113,7 @@ class Journal:
             self._versions = versions
             self.replaced()
         updates, self._updates = self._updates, []
-        soon(self._loop, self._send, [store.version, store.now_ms, updates, *self._moment()])
+        self._publish(self._send, [store.version, store.now_ms, updates, *self._moment()])
 
     def _moment(self) -> list[int]:
         """The last argument of a message. Below level 11, a client may be too old to take it."""
@@ -169,7 +169,23 @@ class Journal:
                 yield frame("history", piece)
             yield loaded
 
-        soon(self._loop, subscriber.restart, frames())
+        self._publish(subscriber.restart, frames())
+
+    def _publish(self, send: Callable[[Any], None], message: object) -> None:
+        """Pass a message to the relay loop, once a majority has confirmed the data behind it."""
+        service = self.engine.thread.service
+        holder = None if service is None else service.front.reader.holder
+        if holder is None:
+            self.release((send, message))
+        else:
+            holder.hold(self, (send, message))
+
+    def release(self, answer: tuple[Callable[[Any], None], object]) -> None:
+        soon(self._loop, *answer)
+
+    def drop_replies(self, error: Uncertain) -> None:
+        """Invalidate all mirrors, because they have missed a message."""
+        soon(self._loop, self._send, None)
 
     # In the relay loop
 

@@ -127,13 +127,12 @@ def test_a_suspension_outlasts_the_rise_that_counts_sources() -> None:
         assert "suspended" in client.send("deposit").error
 
 
-@pytest.mark.parametrize("action", ["repair", "stop"])
-def test_a_single_node_can_refuse_a_replay_with_another_setting(
-    action: str, monkeypatch: pytest.MonkeyPatch
+def test_a_single_node_refuses_a_replay_with_another_setting(
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     prepare = bank(lambda node, words: node.call("incrby", "cents", os.environ["DEPOSIT"]))
     monkeypatch.setenv("DEPOSIT", "100")
-    with Cluster(1, prepare=prepare, on_divergence=action) as cluster:
+    with Cluster(1, prepare=prepare) as cluster:
         node = cluster.leader()
         cluster.client().call("deposit")
         cluster.kill(node)
@@ -142,4 +141,4 @@ def test_a_single_node_can_refuse_a_replay_with_another_setting(
         node.may_fail = True
         cluster.start(node)
         cluster.run_until(lambda: node.fatal or node.is_ready)
-        assert ("another outcome" in str(node.fatal)) == (action == "stop")
+        assert "another outcome" in str(node.fatal)

@@ -1,9 +1,16 @@
-"""Two fake peers that send digests to the node under test."""
+"""Two fake peers that send digests to the node under test, which may have a handler."""
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
 from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Member, Membership
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, DigestRequest, encode
-from tests.unit.server.fake import FakeLog, FakeNode
+from pyraft_fast._server.upgrades import agreement
+from pyraft_fast._store.agreement import LEVEL
+from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
 
 MEMBERS = Membership(
     9, tuple(Member(n, f"127.0.0.1:{n}", int(n) + 76, "voter") for n in "123")
@@ -17,3 +24,39 @@ def of_three(log: FakeLog) -> None:
 
 def receive(node: FakeNode, nid: str, note: DigestReport | DigestRequest | DigestReply) -> None:
     node.in_loop(lambda: node.consensus().events.peer_message(nid, encode(note)))
+
+
+def do_stamp(node: Any, words: Any) -> int:
+    node.data["stamp"] = 1
+    return 1
+
+
+@contextlib.contextmanager
+def started(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterator[FakeNode]:
+    node = FakeNode(folder, log, **settings)
+    node.worker.handler["stamp"] = [do_stamp, "we", 0, 0]
+    node.engine.start()
+    try:
+        if log is None:
+            with node.client() as client:
+                eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+        yield node
+    finally:
+        node.engine.stop()
+
+
+def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
+    batch = _entry.Batch()
+    for words in commands:
+        batch.add(words, offset)
+    node.in_loop(lambda: node.log.append(batch.take(), len(commands)))
+    node.in_loop(node.consensus().pump)
+    node.in_loop(service(node).replica.turn.drain)
+
+
+def join_others(node: FakeNode) -> None:
+    node.in_loop(lambda: of_three(node.log))
+    apply(node, ["set", "key", "value"])
+    for nid in "23":
+        note = agreement.encode(service(node).replica.agreement.versions.announcer.mine)
+        node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))

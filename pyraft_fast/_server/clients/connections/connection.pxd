@@ -20,6 +20,8 @@ cdef Py_ssize_t SMALL_OUTPUT_BYTES
 cdef object GATE, NOTHING
 
 cdef bint _is_plain(value) noexcept
+@cython.locals(command=BoundCommand)
+cdef bint _is_free(value, source) except -1
 
 
 cdef class Connection(Requester):
@@ -45,6 +47,7 @@ cdef class Connection(Requester):
     cdef public Py_ssize_t late_at
     cdef public Py_ssize_t answered
     cdef public Py_ssize_t unconfirmed
+    cdef Py_ssize_t _free_bytes
     cdef public object transport
     cdef public object socket
     cdef readonly bint is_reading
@@ -76,7 +79,9 @@ cdef class Connection(Requester):
     cpdef reply(self, value, source=*)
     @cython.locals(count=Py_ssize_t, _=Py_ssize_t)
     cdef emit_late(self)
+    @cython.locals(was_free=bint)
     cpdef emit(self, value, source=*)
+    cdef _encode(self, value, source)
     cdef bint _control(self, dict value, source) except -1
 
 

@@ -13,8 +13,9 @@ unknown command, are known at once and come through `reply`. Take `SET a 1`, `NO
 error must not overtake the OK, so it is kept as a *late answer* until one answer has been
 delivered.
 
-In digest mode `all`, output also waits in `reader.holder` until a majority confirms that it has the
-same data as this node. It comes back through `release`.
+After a handler's write, output also waits in `reader.holder` until a majority confirms that it has
+the same data as this node. It comes back through `release`. Replies that say nothing about the data
+are *free*, and wait only behind others. So an operator can reach a node that nobody confirms.
 
 Outages
 -------
@@ -50,6 +51,7 @@ from pyraft_fast._server.clients.connections.parked import ParkedReply
 from pyraft_fast._server.clients.connections.reply_budget import ReplyBudget
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
+from pyraft_fast._server.digests.held_replies import OUTAGES
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode
@@ -81,6 +83,18 @@ def _is_plain(value: object) -> bool:
     if type(value) is dict or type(value) is RawReply or type(value) is PackedAnswer:
         return False
     return not isinstance(value, Exception)
+
+
+def _is_free(value: object, source: object) -> bool:
+    """Whether a reply reveals nothing that a majority has yet to confirm.
+
+    A blocking command is neither a read nor a write. Its answer has been held already, as that of
+    a `Call`.
+    """
+    if not isinstance(source, BoundCommand):
+        return isinstance(value, RaftException)  # a refusal
+    command = source
+    return not (command.read or command.write or command.needs_data) or isinstance(value, OUTAGES)
 
 
 class Mode(Protocol):
@@ -124,7 +138,8 @@ class Connection(Requester):
         self._late_dues = Numbers()  # for each, the value of `answered` at which it is due
         self.late_at = 0  # the value of `answered` for the first late answer; 0 if none
         self.answered = 0  # the calls of `deliver` so far
-        self.unconfirmed = 0  # pieces of output that wait for a majority's digests
+        self.unconfirmed = 0  # bytes of output that wait for a majority's digests
+        self._free_bytes = 0  # at the start of `out`, which need not wait
 
         self.transport: Transport | None = None  # None once the connection is gone
         self.socket: socket.socket | None = None
@@ -220,7 +235,7 @@ class Connection(Requester):
         """The output that waits for the client to read it."""
         if self.transport is None:
             return 0
-        return len(self.out) + self.transport.get_write_buffer_size()
+        return len(self.out) + self.unconfirmed + self.transport.get_write_buffer_size()
 
     def held_bytes(self) -> int:
         """The memory that disconnecting the client would free."""
@@ -247,7 +262,7 @@ class Connection(Requester):
 
     def _has_unread_output(self) -> bool:
         """Whether output waits for the client. If so, `read_at` is when it last took some."""
-        if self.transport is None or not self.unsent_bytes():
+        if self.transport is None or self.unsent_bytes() == self.unconfirmed:
             self.info.read_bytes = -1
             return False
         read_bytes = max(0, self.info.sent_bytes - self.transport.get_write_buffer_size())
@@ -418,7 +433,7 @@ class Connection(Requester):
             self.out = bytearray()
             return
         if self.state.is_behind:
-            unread += self.transport.get_write_buffer_size()
+            unread += self.unconfirmed + self.transport.get_write_buffer_size()
         if unread > self.front.subscriber_bytes_max:
             self.cut()
         elif not self.needs_flush:
@@ -481,8 +496,8 @@ class Connection(Requester):
         """Write `out` straight to the socket, which saves the transport's overhead.
 
         Returns whether all of it has left. Errors are left for the transport to find. A closing
-        connection needs `_send`, which joins its last answer to the FIN. So does all output in
-        digest mode `all`, since only `_send` offers it to the holder.
+        connection needs `_send`, which joins its last answer to the FIN. So does output that
+        may have to wait for a majority.
         """
         if (
             self._fd < 0
@@ -495,6 +510,7 @@ class Connection(Requester):
             return False
 
         self._may_be_queued = False
+        self._free_bytes = 0
         sent = send_some(self._fd, self.out)  # this removes the sent bytes from `out`
         self.front.stats.bytes_out += sent
         self.info.sent_bytes += sent
@@ -517,8 +533,13 @@ class Connection(Requester):
         front.stats.bytes_out += size
         self.info.sent_bytes += size
 
-        if front.reader.holder is not None and front.reader.holder.hold(self, out, size):
-            self.unconfirmed += 1
+        is_free = size == self._free_bytes and not self.unconfirmed
+        self._free_bytes = 0
+        if front.reader.holder is not None and not is_free:
+            self.unconfirmed += size
+            if self.unconfirmed > bounds.output_bytes_pause:
+                state.set_unconfirmed(True)
+            front.reader.holder.hold(self, out)
             return False
 
         is_last = not state.is_open and self._may_close()
@@ -572,7 +593,12 @@ class Connection(Requester):
         """
         if self.transport is None:
             return
+        was_free = len(self.out) == self._free_bytes
+        self._encode(value, source)
+        if was_free and _is_free(value, source):
+            self._free_bytes = len(self.out)
 
+    def _encode(self, value: object, source: object) -> None:
         # Only unrestricted users get the tracebacks of the program's exceptions.
         if self.is_packed:
             value = pack_reply(value, self.wants_details, not self.caller.is_restricted)
@@ -622,14 +648,42 @@ class Connection(Requester):
 
     def release(self, answer: bytes | bytearray) -> None:
         """Send output that a majority's digests have confirmed."""
-        self.unconfirmed -= 1
-        if self.transport is not None:
-            self.transport.write(answer)
-            self.flush()
+        self.unconfirmed -= len(answer)
+        if self.transport is None:
+            return
+        self._may_be_queued = True
+        self.transport.write(answer)
+
+        was_behind = self.state.is_behind
+        self.state.set_unconfirmed(self.unconfirmed > bounds.output_bytes_pause)
+        if was_behind and not self.state.is_behind:
+            self.counts_from = self.front.loop.time()
+            self.flush_replies()
+        self.flush()
 
     def drop_replies(self, error: RaftException) -> None:
-        """Drop unconfirmed output. To the client, the lost connection means UNCERTAIN."""
-        self.abort()
+        """Drop the unconfirmed output, answer its first command with `error`, and disconnect.
+
+        To a client that cannot take an error now, the lost connection means UNCERTAIN too.
+        """
+        transport = self.transport
+        if transport is None:
+            return
+        is_listening = self.is_subscribed() or self in self.front.monitors
+        is_asking = bool(self.unconfirmed or self.out) and not self.state.is_blocked
+        if is_listening or not is_asking or transport.get_write_buffer_size():
+            self.abort()
+            return
+
+        self.out = bytearray()
+        self._encode(error, None)
+        transport.write(drain(self.out))
+        self.state.closed()
+        self.transport = None
+        if transport.get_write_buffer_size():
+            transport.abort()  # a clean close would wait for the client to read
+        else:
+            transport.close()
 
     def abort(self) -> None:
         """Close at once, and drop all unsent answers."""
@@ -682,7 +736,10 @@ class Connection(Requester):
             self.close()
 
         self.state.unblock()
+        was_free = len(self.out) == self._free_bytes and not self.late_at
         self.add_reply(value, source)
+        if was_free and _is_free(value, source):
+            self._free_bytes = len(self.out)
         self.flush_replies()
 
 

@@ -5,6 +5,7 @@ cimport cython
 cdef class ConnectionState:
     cdef readonly object phase, wait, parked
     cdef readonly bint is_open, is_blocked, is_behind, has_ended
+    cdef bint _is_unread, _is_unconfirmed
     cdef Py_ssize_t _discard_bytes
 
     cpdef bint may_dispatch(self) except -1

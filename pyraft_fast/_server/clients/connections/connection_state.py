@@ -72,7 +72,9 @@ class ConnectionState:
         self.wait = NOTHING
         self.is_blocked = False  # `wait` is BLOCKED or PARKED
         self.parked: ParkedReply | None = None  # the running command's reply, while PARKED
-        self.is_behind = False  # too much of its output is unread
+        self.is_behind = False  # too much of its output is unread or unconfirmed
+        self._is_unread = False
+        self._is_unconfirmed = False
         self.has_ended = False  # the client sends no more
         self._discard_bytes = 0  # while DISCARDING, the least input that is still to come
 
@@ -130,11 +132,18 @@ class ConnectionState:
 
     def fall_behind(self) -> None:
         """The transport has too much unsent output."""
+        self._is_unread = True
         self.is_behind = True
 
     def catch_up(self) -> None:
         """The client has read enough of it."""
-        self.is_behind = False
+        self._is_unread = False
+        self.is_behind = self._is_unconfirmed
+
+    def set_unconfirmed(self, is_too_much: bool) -> None:
+        """Say whether too much output waits for a majority's confirmation."""
+        self._is_unconfirmed = is_too_much
+        self.is_behind = is_too_much or self._is_unread
 
     def end_input(self) -> None:
         """The client has closed its sending side."""

@@ -31,6 +31,7 @@ from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.digests.held_replies import OUTAGES
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
@@ -274,11 +275,11 @@ class CallQueue:
     def may_finish(self, call: Call, value: object) -> bool:
         """Return True if a call may finish now, or False if `reader.holder` has taken its answer.
 
-        The holder exists in digest mode `all`, and keeps answers until a majority confirms that it
-        has the same data. It then calls `Call.release`.
+        The holder calls `Call.release` when a majority has confirmed that it has the same data.
         """
         reader = self.reader
-        if reader.holder is not None and reader.holder.hold(call, value):
+        if reader.holder is not None and not isinstance(value, OUTAGES):
+            reader.holder.hold(call, value)
             return False
 
         # A program that makes one call at a time gains nothing from batching, so its next write may

@@ -66,10 +66,8 @@ class DirectReads:
         self._gate = front.gate
         self._queue = front.reader.read_queue
         self._caller = Caller()
-        # Direct reads are off in digest mode `all`, where the `holder` must delay each reply. They
-        # are also off with greenlets, which share a thread, so that its locks would not keep them
-        # apart.
-        self._is_possible = front.reader.holder is None and not has_greenlets()
+        # Greenlets share a thread, so its locks would not keep their reads apart.
+        self._is_possible = not has_greenlets()
         self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
         self._table_version = -1
         self._ended_ns = 0  # when the last read ended
@@ -178,6 +176,8 @@ class DirectReads:
         # A read must not overtake the program's calls that wait at the gate.
         if state.is_ending() or not state.started.done() or self._front.calls.held:
             return False
+        if self._front.reader.holder is not None:
+            return False  # the answer has to wait for a majority
         # MONITOR shows the program's calls if workers share the node, and needs the serving thread.
         if self._front.monitors and self._front.processes:
             return False

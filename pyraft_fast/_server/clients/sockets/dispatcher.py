@@ -311,7 +311,7 @@ class Dispatcher:
             self._group = reader.join_noop(client, command, words, self._group)
         elif command.at_once:
             command.stats.calls += 1
-            client.reply(command.function(client, words))
+            client.reply(command.function(client, words), command)
         else:
             # Earlier reads that need no round get out of the way first. But no-ops join a write's
             # batch, so that both see the same time, and the same items have expired for them.

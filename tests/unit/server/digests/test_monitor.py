@@ -49,7 +49,7 @@ def test_an_answer_that_nobody_confirms_never_leaves(tmp_path: Path) -> None:
     with running(tmp_path, log, digests="all") as node, node.client() as client:
         client.send("set key value")
         future = node.request_async("set", "other", "value")
-        assert client.socket.recv(100) == b"", "the connection is closed without an answer"
+        assert "UNCERTAIN" in str(client.reply()) and client.ended()
         with pytest.raises(Exception, match="no majority confirmed"):
             future.get(10)
 
@@ -77,7 +77,7 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
         receive(node, "2", wrong)
         receive(node, "2", DigestReply(index, index, wrong.pairs, [*details.digests[:-1], 5]))
         receive(node, "3", wrong)
-        assert client.ended(), "no answer left"
+        assert "UNCERTAIN" in str(client.reply()) and client.ended(), "no answer left"
         eventually(lambda: node.failures)
         ((text, status),) = node.failures
         assert status == EXIT_DIVERGED

@@ -226,17 +226,13 @@ def test_a_single_node_stops_if_a_script_replays_differently(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("command", HANDLER_WRITES)
-def test_a_single_node_only_warns_of_a_plain_handler(tmp_path: Path, command: str) -> None:
+def test_a_single_node_stops_if_a_handler_replays_differently(tmp_path: Path, command: str) -> None:
     log = crash_after(tmp_path, command)
     OUTSIDE["fee"] = 20
-    failure, warnings = replay(tmp_path, log)
-    assert not failure and f"{command.split()[0]!r} has another outcome" in warnings
-
-
-def test_a_plain_handler_does_not_excuse_a_machine(tmp_path: Path) -> None:
-    log = crash_after(tmp_path, "assign a", "bank.pay a")
-    OUTSIDE["fee"] = 20
-    assert "'bank.pay' has another outcome" in replay(tmp_path, log)[0]
+    failure, _ = replay(tmp_path, log)
+    assert f"{command.split()[0]!r} has another outcome" in failure
+    assert "--accept-changes" in failure
+    assert not replay(tmp_path, log, accept_changes=True)[0]
 
 
 def test_answers_and_steps_on_the_way_are_no_outcome(tmp_path: Path) -> None:

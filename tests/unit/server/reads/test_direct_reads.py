@@ -180,7 +180,8 @@ def test_a_stopped_node_refuses_even_local_reads(bench: LeaderWithLease) -> None
 def test_replies_that_need_a_majority_of_digests_go_through_the_serving_thread(
     tmp_path: Path,
 ) -> None:
-    with running(tmp_path, digests="all") as node:
+    with running(tmp_path) as node:
+        node.in_loop(lambda: service(node).replica.checks.monitor.holder.require(1 << 40))
         for _ in range(3):
             assert service(node).direct.run(["get", "k"], parse_level("local")) is None
             node.in_loop(lambda: None)

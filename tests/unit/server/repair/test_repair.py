@@ -1,36 +1,27 @@
 """Repairs in a node with fake peers: what it declares, and what the entry does."""
 
-import contextlib
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyraft_fast._native import _entry
+from pyraft_fast._server.digests import peers, ties
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, decode
 from pyraft_fast._server.digests.monitor import EXIT_DIVERGED
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.digests.running_digest import Sum
 from pyraft_fast._server.repair import repair
-from pyraft_fast._server.upgrades import agreement
 from pyraft_fast._storage.snapshot import read_items
 from pyraft_fast._store import repairs
-from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.repairs import REPAIR, Declaration
 from pyraft_fast._store.script_cache import sha_of
 from pyraft_fast._store.targets import SYSTEM_TARGET
-from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
-from tests.unit.server.fake_peers import of_three, receive
+from tests.unit.server.fake import FakeNode, eventually, service
+from tests.unit.server.fake_peers import apply, join_others, receive, started
 
 OURS = "return redis.call('set', 'ours', 1)"
 THEIRS = "return redis.call('set', 'theirs', 1)"
 NEVER_MS = 2**60
-
-
-def do_stamp(node: Any, words: Any) -> int:
-    node.data["stamp"] = 1
-    return 1
 
 
 def do_stamp_anew(node: Any, words: Any) -> int:
@@ -42,29 +33,6 @@ def do_stamp_anew(node: Any, words: Any) -> int:
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(repair, "POLL_SECONDS", 0.005)
     monkeypatch.setattr(repair, "LEADER_SECONDS", 0.0)
-
-
-@contextlib.contextmanager
-def started(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterator[FakeNode]:
-    node = FakeNode(folder, log, **settings)
-    node.worker.handler["stamp"] = [do_stamp, "we", 0, 0]
-    node.engine.start()
-    try:
-        if log is None:
-            with node.client() as client:
-                eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
-        yield node
-    finally:
-        node.engine.stop()
-
-
-def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
-    batch = _entry.Batch()
-    for words in commands:
-        batch.add(words, offset)
-    node.in_loop(lambda: node.log.append(batch.take(), len(commands)))
-    node.in_loop(node.consensus().pump)
-    node.in_loop(service(node).replica.turn.drain)
 
 
 def declare(node: FakeNode, number: int, **changed: Any) -> None:
@@ -80,15 +48,7 @@ def suspend(node: FakeNode, name: str) -> None:
         declare(node, node.in_loop(lambda: node.store.databases.repairs.count) + 1, culprit=name)
 
 
-def join_others(node: FakeNode) -> None:
-    node.in_loop(lambda: of_three(node.log))
-    apply(node, ["set", "key", "value"])
-    for nid in "23":
-        note = agreement.encode(service(node).replica.agreement.versions.announcer.mine)
-        node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))
-
-
-def all_differ(node: FakeNode, *odd: str) -> None:
+def all_differ(node: FakeNode, *odd: str, stuck: str = "23") -> None:
     """Nodes 2 and 3 have other results for these commands of the last entry, and are stuck."""
     running_digest = service(node).replica.checks.monitor.running_digest
     index, every = running_digest.index, running_digest.all and Sum(0, 1)
@@ -98,7 +58,9 @@ def all_differ(node: FakeNode, *odd: str) -> None:
     for nid in "23":
         receive(node, nid, DigestReport(running_digest.mode, index, Sum(0, 1), every, []))
         receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
-    node.in_loop(lambda: node.consensus().events.peer_message("2", Stuck().encode()))
+    for nid in stuck:
+        note = Stuck().encode(ties.Testimony(index, index, 0, [], [(index, int(nid))], {}))
+        node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))
 
 
 def info(node: FakeNode) -> dict[str, Any]:
@@ -128,6 +90,34 @@ def test_only_the_first_handler_or_script_that_differs_is_suspended(
         eventually(lambda: info(node)["repairs_uncleared"])
         assert info(node)["commands_suspended"] == suspended
         assert service(node).front.gate.loading, "no majority has the declared data yet"
+
+
+def test_a_tie_waits_for_a_silent_voter_or_for_the_operator(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repair, "HELP_SECONDS", 0.05)
+    monkeypatch.setattr(peers, "STUCK_SECONDS", 60)
+    with started(tmp_path) as node:
+        join_others(node)
+        apply(node, ["stamp"])
+        all_differ(node, "stamp", stuck="2")
+        eventually(lambda: any("First start node 3" in line for line in node.lines))
+        assert not info(node)["repairs_uncleared"]
+        with node.client() as client:
+            assert client.ask("RAFT.ACCEPT") == "OK"
+        eventually(lambda: info(node)["repairs_uncleared"])
+
+
+def test_a_majoritys_declaration_overrules_no_node_that_differs_only_later(tmp_path: Path) -> None:
+    with started(tmp_path) as node:
+        join_others(node)
+        apply(node, ["stamp"])
+        running_digest = service(node).replica.checks.monitor.running_digest
+        at, sums = running_digest.index, [*running_digest.saved()]
+        apply(node, ["stamp"])
+        receive(node, "2", DigestReport("sampled", running_digest.index, Sum(0, 1), None, []))
+        declare(node, 1, at=at, sums=sums)
+        assert info(node)["repairs_uncleared"] and not service(node).replica.agreement.stall
 
 
 def test_the_setting_makes_a_node_stop_instead(tmp_path: Path) -> None:

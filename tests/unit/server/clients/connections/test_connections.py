@@ -5,7 +5,6 @@ import gc
 import socket
 import weakref
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -160,25 +159,16 @@ def test_a_client_that_closes_its_side_still_gets_its_answers(tmp_path: Path) ->
 
 
 def test_a_client_that_closes_its_side_gets_answers_that_were_on_hold(tmp_path: Path) -> None:
-    class Holder:
-        def __init__(self) -> None:
-            self.held: list[Any] = []
-
-        def hold(self, receiver: Any, answer: Any, nbytes: int) -> bool:
-            self.held.append((receiver, answer))
-            return True
-
     with running(tmp_path) as node, node.client() as client:
-        front, holder = node.engine.thread.service.front, Holder()
-        node.in_loop(lambda: setattr(front.reader, "holder", holder))
-        client.send("PING")
+        service = node.engine.thread.service
+        holder = service.replica.checks.monitor.holder
+        node.in_loop(lambda: holder.require(1 << 40))
+        client.send("EXISTS key")
         client.socket.shutdown(socket.SHUT_WR)
-        while not holder.held or holder.held[0][0].state.is_open:
+        while holder.idle or any(one.state.is_open for one in list(service.front.clients.values())):
             node.in_loop(lambda: None)
-        ((receiver, answer),) = holder.held
-        node.in_loop(lambda: setattr(front.reader, "holder", None))
-        node.in_loop(lambda: receiver.release(answer))
-        assert client.reply() == "PONG"
+        node.in_loop(lambda: holder.confirm(1 << 40))
+        assert client.reply() == 0
         assert client.ended()
 
 

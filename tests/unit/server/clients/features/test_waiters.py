@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast.errors import ClusterDown
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 
@@ -89,17 +88,14 @@ def test_a_member_that_is_put_back_keeps_a_newer_score(tmp_path: Path, pop: str)
 
 
 def test_an_element_that_arrives_while_a_reply_is_held_is_not_missed(tmp_path: Path) -> None:
-    agreed = 0
     with running(tmp_path) as node, node.client() as waiter, node.client() as client:
-        front = service(node).front
-        holder = HeldReplies(service(node).loop, lambda: 1, lambda: agreed, lambda: None)
-        front.reader.holder = holder
+        holder = service(node).replica.checks.monitor.holder
+        node.in_loop(lambda: holder.require(1 << 40))
         waiter.send("BLPOP queue 0")
         eventually(lambda: not holder.idle)
         client.send("RPUSH queue x")
         eventually(lambda: "queue" in node.data)
-        agreed = 1
-        node.in_loop(holder.release)
+        node.in_loop(lambda: holder.confirm(1 << 40))
         assert client.reply() == 1
         waiter.socket.settimeout(10)
         assert waiter.reply() == ["queue", "x"]
