@@ -50,6 +50,7 @@ from pyraft_fast.client._binding import (
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
 from pyraft_fast.errors import (
     CommandError,
+    Denied,
     Moved,
     NoAuth,
     NoPerm,
@@ -66,6 +67,7 @@ lazy from pyraft_fast.client._typed import packed
 
 logger = get_logger(__name__)
 
+LOGIN_REFUSALS: Final = (NoAuth.code, WrongPass.code, Denied.code)
 CONNECT_SECONDS: Final = 2.0
 REFRESH_SECONDS: Final = 30.0  # between two handshakes of a client that is in use
 SLOTS: Final = ["CLUSTER", "SLOTS"]
@@ -117,9 +119,9 @@ def _size(word: Any) -> int:
 
 
 def is_login_refused(replies: Sequence[Any]) -> bool:
-    """Whether a handshake has failed because of its user or password."""
+    """Whether a handshake has failed because of its user or password, or the node's lack of one."""
     login = replies[LOGIN_REPLY]
-    return isinstance(login, ReplyError) and login.code in (NoAuth.code, WrongPass.code)
+    return isinstance(login, ReplyError) and login.code in LOGIN_REFUSALS
 
 
 def _members_in(slots: Any) -> list[Address]:

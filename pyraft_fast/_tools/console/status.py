@@ -17,7 +17,15 @@ from pyraft_fast._tools.console.reach import describe_reach, longest_reach
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, DEFAULT_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
-from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, WrongPass, printable
+from pyraft_fast.errors import (
+    ClusterDown,
+    Denied,
+    Loading,
+    NoAuth,
+    RaftException,
+    WrongPass,
+    printable,
+)
 lazy from pyraft_fast._server.groups.state import FIRST
 lazy from pyraft_fast._server.groups.topology import voters_needed
 lazy from pyraft_fast._store.full_checks import FAULT_ADVICE
@@ -294,6 +302,8 @@ def _raft_infos(
             return Refusal(str(error))
         except (NoAuth, WrongPass) as error:
             return Refusal(f"{address} is running, but cannot be asked: {error}")
+        except Denied:
+            return Refusal(f"{address} is running, but has no password, so it refuses other hosts")
         except RaftException as error:
             if isinstance(error.__context__, SSLError):
                 return Refusal(f"{address} is running, but cannot be asked: {error.__context__}")

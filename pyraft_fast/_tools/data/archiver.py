@@ -57,6 +57,7 @@ from pyraft_fast._tools.data.timeline import missing, system_commands
 from pyraft_fast.client._backups import download
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import (
+    Denied,
     NoAuth,
     RaftException,
     StartError,
@@ -204,7 +205,7 @@ class Archiver:
         while True:
             try:
                 self.step()
-            except (OtherCluster, NoAuth, WrongPass) as error:
+            except (OtherCluster, NoAuth, WrongPass, Denied) as error:
                 if not move_on(self.cluster):
                     raise
                 why = "has other data" if type(error) is OtherCluster else "refuses the login"

@@ -24,6 +24,7 @@ from pyraft_fast.client._rules import ClusterState
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import (
     ClusterDown,
+    Denied,
     Loading,
     NoAnswer,
     NoAuth,
@@ -35,7 +36,7 @@ from pyraft_fast.errors import (
 # By default, a node that has no leader fails a command after 2.5 s (see --failover-wait). We wait
 # longer, so that we get its error and not a timeout.
 ANSWER_SECONDS: Final = 4.0
-ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
+ERRORS_BY_CODE: Final = {kind.code: kind for kind in (ClusterDown, Denied, Loading)}
 
 
 def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddresses:

@@ -15,7 +15,7 @@ from pyraft_fast._tools.data.query import ask
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.client._binding import ClusterBinding
 from pyraft_fast.client._threads import Client
-from pyraft_fast.errors import NoAuth, RaftException, StorageError, WrongPass
+from pyraft_fast.errors import Denied, NoAuth, RaftException, StorageError, WrongPass
 
 # The reply to RAFT.ENTRIES begins with the cluster's id. With this index, it carries no entries.
 FUTURE_INDEX: Final = 2**62
@@ -39,7 +39,7 @@ class Survey:
         """Return a node's cluster id, "" if it cannot tell, or None if it refuses the login."""
         try:
             cluster: str = ask(self._named, node, "RAFT.ENTRIES", FUTURE_INDEX, needs_login=True)[0]
-        except NoAuth, WrongPass:
+        except NoAuth, WrongPass, Denied:
             return None
         except RaftException:
             return ""

@@ -13,6 +13,7 @@ import pytest
 from pyraft_fast._base.cluster_ids import new_cluster_id, recovered_cluster_id
 from pyraft_fast._calling import operation
 from pyraft_fast._config.address import Address
+from pyraft_fast._server.process import protected_mode
 from pyraft_fast._tools.data.query import in_one_cluster
 from pyraft_fast.client import Client, _census
 from pyraft_fast.client._addresses import read_members
@@ -101,6 +102,20 @@ def test_a_user_with_few_permissions_skips_a_node_that_has_lost_the_users(
         members[0].node.engine.calls.submit(["acl", "deluser", "shop"]).get()
         members[0].belong_to(OTHER)
         assert client.command("INCR", "after") == 1
+
+
+def test_a_client_skips_a_node_that_was_restarted_without_its_password(
+    members: list[Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    closed = f":{members[0].node.engine.where.port}"
+    with Client(listed(members)) as client:
+        client.command("INCR", "before")
+        monkeypatch.setattr(
+            protected_mode, "is_same_host", lambda peer, local: not local.endswith(closed)
+        )
+        members[0].proxy.disconnect()
+        assert client.command("INCR", "after") == 1
+    assert [*members[0].node.data] == ["before"]
 
 
 @both_clients

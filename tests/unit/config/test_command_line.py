@@ -16,7 +16,7 @@ from pyraft_fast._config.flags import USUAL_FLAGS
 from pyraft_fast._tools.console import status
 from pyraft_fast._tools.data import query
 from pyraft_fast._tools.data.connection_flags import DEV_PORTS
-from pyraft_fast.errors import NoAnswer, RaftException, WrongPass
+from pyraft_fast.errors import Denied, NoAnswer, RaftException, WrongPass
 from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
 
@@ -282,8 +282,15 @@ def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatc
     assert status.fetch(named)["term"] == 7
 
 
-@pytest.mark.parametrize("cause", [WrongPass("rejected the password"), ssl.SSLError(1, "expired")])
-def test_status_says_why_a_running_node_cannot_be_asked(monkeypatch: Any, cause) -> None:
+@pytest.mark.parametrize(
+    ("cause", "said"),
+    [
+        (WrongPass("rejected the password"), "cannot be asked: rejected the password"),
+        (ssl.SSLError(1, "expired"), "cannot be asked: expired"),
+        (Denied("protected mode"), "has no password, so it refuses other hosts"),
+    ],
+)
+def test_status_says_why_a_running_node_cannot_be_asked(monkeypatch: Any, cause, said) -> None:
     def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port != 1:
             (silence := NoAnswer()).__context__ = cause
@@ -298,7 +305,7 @@ def test_status_says_why_a_running_node_cannot_be_asked(monkeypatch: Any, cause)
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
     [problem] = status.fetch(named)["problems"]
-    assert problem == f"127.0.0.1:2 is running, but cannot be asked: {cause}"
+    assert problem == f"127.0.0.1:2 is running, but {said}"
 
 
 @pytest.mark.parametrize("is_listed", [False, True])
