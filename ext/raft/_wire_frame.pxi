@@ -161,6 +161,8 @@ cdef class FrameReader:
 
         # Check the length before waiting for the rest, or a peer could make us buffer 4 GiB.
         if length < PREFIX_BYTES + head_bytes or length > self.frame_bytes_max:
+            if at[0] == 0x16 and at[1] == 0x03:  # every TLS handshake begins like this
+                raise ProtocolError("it speaks TLS, and this node was started without --tls-port")
             raise ProtocolError(f"a peer frame claims {length} bytes")
         if have < length:
             return None

@@ -898,7 +898,11 @@ class Settings:
         if self.cluster_secret is not None and self.cluster_secret_file is not None:
             raise ConfigError("give the cluster secret either directly or in a file, not both")
         if self.tls_port == self.port + 1:
-            raise ConfigError(f"port {self.tls_port} is for nodes; choose another one for TLS")
+            raise ConfigError(
+                f"port {self.tls_port} is for nodes; start with --tls-port {self.port}, or with "
+                "`port 0` in a redis.conf. To keep a plain port, choose another one for TLS, and "
+                "add --insecure"
+            )
         if not self.has_tls:
             return
         if not (self.tls_cert_file and self.tls_key_file):

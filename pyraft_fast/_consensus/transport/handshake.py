@@ -57,6 +57,9 @@ NO_TLS: Final = (
     "it asks for TLS between nodes: start this one with --tls-port too, or that one with "
     "--accept-unproven"
 )
+STOPPING_OR_PLAIN: Final = (
+    "; that node is stopping, or has no TLS yet (while you add TLS, use --accept-unproven)"
+)
 STAYS_CLOSED: Final = (
     "it has no cluster secret to check this node by: give all nodes the same --cluster-secret-file"
 )
@@ -287,7 +290,7 @@ class ClientHandshake(ReplyProtocol):
     def connection_lost(self, error: Exception | None) -> None:
         reason = reason_of(error)
         if self._has_tls and self._transport is None and not isinstance(error, ssl.SSLError):
-            reason += "; if that node has no TLS yet, start this one with --accept-unproven"
+            reason += STOPPING_OR_PLAIN
         self.fail(Unproven(reason))
 
     def fail(self, error: Exception) -> None:

@@ -77,7 +77,7 @@ def _refuse_members(settings: Settings, is_reachable: bool) -> None:
     """Raise ConfigError if a node without a secret is told of members that it must not trust."""
     listed = [address for _, address in settings.others]
     listed += split_list(settings.group_seeds) if settings.group_seeds else []
-    if listed and settings.tls_port:
+    if settings.tls_port and (listed or settings.group_count > 1):
         raise ConfigError(
             f"with TLS alone, the certificate of any client would make a node; {ADD_SECRET}"
         )

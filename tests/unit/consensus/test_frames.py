@@ -1,6 +1,7 @@
 """Peer frames: whole, split anywhere, followed by others, and garbage that must be refused."""
 
 import random
+import ssl
 from typing import Any
 
 import pytest
@@ -67,6 +68,18 @@ def test_a_claimed_length_beyond_the_bound_is_refused() -> None:
     reader = FrameReader()
     reader.feed(PREFIX.pack(FIRST_FRAME_BYTES_MAX + 1, 1, 1, 10, 0))
     with pytest.raises(ProtocolError, match="claims"):
+        drain(reader)
+
+
+def test_a_caller_with_tls_is_recognized() -> None:
+    hello = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
+            ssl.MemoryBIO(), hello, server_hostname="node"
+        ).do_handshake()
+    reader = FrameReader()
+    reader.feed(hello.read())
+    with pytest.raises(ProtocolError, match="speaks TLS"):
         drain(reader)
 
 

@@ -38,6 +38,7 @@ def hosts(monkeypatch: pytest.MonkeyPatch) -> None:
         (HERE, {"ensemble": "not-started-yet:5010"}, "is on another host"),
         (HERE, {"group_number": 1, "group_seeds": THERE}, "is on another host"),
         (LOOPBACK, {"ensemble": "127.0.0.1:5020", **TLS}, "certificate of any client"),
+        (HERE, {"group_count": 2, **TLS}, "certificate of any client"),
         (LOOPBACK, {**TLS, **SECRET, "tls_port": 6380}, "port 5010 would serve all data"),
         (HERE, {**FILES, **SECRET, "tls_cluster": True}, "port 5010 would serve all data"),
     ],
@@ -48,6 +49,13 @@ def test_a_start_that_would_be_open_is_refused_unless_it_is_insecure(
     with pytest.raises(ConfigError, match=f"{said}.*--insecure"):
         check_closed(Settings("1", own, **given), lets_in=False)
     check_closed(Settings("1", own, **given, insecure=True), lets_in=False)
+
+
+def test_the_advice_for_the_usual_two_ports_of_redis_leads_to_a_start() -> None:
+    with pytest.raises(ConfigError, match=r"--tls-port 6379.*another one for TLS.*--insecure"):
+        Settings("1", "127.0.0.1:6379", tls_port=6380, **FILES)
+    for advised in ({"tls_port": 6379}, {"tls_port": 6390, "insecure": True}):
+        check_closed(Settings("1", "127.0.0.1:6379", **advised, **FILES), lets_in=False)
 
 
 @pytest.mark.usefixtures("hosts")
