@@ -48,6 +48,7 @@ REDIS_FLAGS: Final = {
     **dict.fromkeys(("user", "rename-command"), "put it in a configuration file; see --config"),
     "cluster-enabled": "use --groups N to spread the keys, or -e to replicate them",
     "masterauth": "nodes authenticate each other with --cluster-secret-file",
+    "protected": "that is the default now, so leave it out",
     "sentinel": "every node answers Sentinel clients; see --sentinel-name",
     "tls-replication": "--tls-port turns on TLS between nodes too",
 }

@@ -700,14 +700,13 @@ class Settings:
         _yes_no,
         default=False,
     )
-    protected: bool = _setting(
+    protected: bool | None = _setting(
         "--protected-mode WHETHER",
-        "as in Redis, `no` admits clients on other hosts without a password. So does --insecure",
+        "whether clients on other hosts need a password, as in Redis; yes, unless with --insecure",
         _yes_no,
         "protected-mode",
         _word,
         changes=True,
-        default=True,
     )
     tls_port: int | None = _setting(
         "--tls-port PORT",
@@ -848,7 +847,7 @@ class Settings:
         self.alone_in_list = bool(self.ensemble) and not others
         self.ensemble = others
         self.dedicated = self.dedicated or self.dedicated_from is not None
-        self.protected = self.protected and not self.insecure
+        self.protected = not self.insecure if self.protected is None else self.protected
         self.folder = _absolute(self.folder)
         self.password = _one_password(self.password, self.password_file)
         self.tls_key_file_pass = _one_password(self.tls_key_file_pass, self.tls_key_pass_file)

@@ -24,8 +24,9 @@ from pyraft_fast.errors import ConfigError, Denied
 DENIED: Final = (
     "Redis is running in protected mode because protected mode is enabled and no password is set "
     "for the default user. Clients on other hosts must log in. Start the node with "
-    "--requirepass-file FILE, or create a user on its own host, or start it with --insecure if you "
-    "trust the network. For a container, this host is another one; start it with: docker run "
+    "--requirepass-file FILE, or create a user on its own host, or start it with --insecure and "
+    "without `protected-mode yes` if you trust the network. To a container, even its own host is "
+    "another one, so start that with: docker run "
     '-p 5010:5010 -e PYRAFT_FAST_REQUIREPASS="$PASSWORD" pyraft-fast'
 )
 
@@ -53,6 +54,8 @@ def check_closed(settings: Settings, lets_in: bool) -> list[str]:
             f"--insecure lets any host join as a node on port {settings.port + 1}, and take all "
             "data; to stop that, give all nodes the same --cluster-secret-file"
         )
+    if settings.insecure and settings.tls_port and not settings.tls_cluster:
+        warnings.append("--insecure lets nodes connect without TLS; remove it once all have that")
     if is_reachable and lets_in and not settings.protected:
         warnings.append(
             f"any host that can connect to port {settings.port} can read and change all data; to "
@@ -62,6 +65,11 @@ def check_closed(settings: Settings, lets_in: bool) -> list[str]:
 
 
 def _refuse_plain_port(settings: Settings, is_reachable: bool) -> None:
+    if settings.tls_cert_file and settings.tls_port is None and not settings.tls_cluster:
+        raise ConfigError(
+            "this node has a certificate, but nothing turns on TLS; add "
+            f"--tls-port {settings.port}, or --tls-port 0 to run without it"
+        )
     # Clients' certificates would mean nothing beside a plain port, even on this host.
     if settings.tls_port == settings.port:
         return

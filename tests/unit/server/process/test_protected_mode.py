@@ -71,6 +71,8 @@ def test_the_advice_for_the_usual_two_ports_of_redis_leads_to_a_start() -> None:
         (HERE, {"insecure": True}, ["--cluster-secret-file", "--requirepass-file"]),
         (HERE, {"insecure": True, "password": "x"}, ["--cluster-secret-file"]),
         (HERE, {"protected": False}, ["--requirepass-file"]),
+        (HERE, {"insecure": True, "password": "x", **SECRET, **TLS}, ["without TLS"]),
+        (HERE, {**FILES, "tls_port": 0}, []),
         (HERE, {"ensemble": THERE, "accept_unproven": True, **SECRET}, ["--accept-unproven"]),
     ],
 )
@@ -83,7 +85,13 @@ def test_only_a_port_that_was_opened_on_purpose_gets_a_warning(
 
 @pytest.mark.parametrize(
     ("given", "is_kept_out"),
-    [({}, True), (TLS, True), ({"password": "x"}, False), ({"insecure": True}, False)],
+    [
+        ({}, True),
+        (TLS, True),
+        ({"password": "x"}, False),
+        ({"insecure": True}, False),
+        ({"insecure": True, "protected": True}, True),
+    ],
 )
 def test_protected_mode_keeps_other_hosts_out(given: Any, is_kept_out: bool) -> None:
     settings, lets_in = Settings("1", HERE, **given), "password" not in given
@@ -91,6 +99,11 @@ def test_protected_mode_keeps_other_hosts_out(given: Any, is_kept_out: bool) -> 
         assert bool(refuse_stranger(settings, lets_in, peer, HERE)) == is_kept_out
     for peer in ("127.0.0.1:4000", "[::1]:4000", "192.0.2.1:4000"):
         assert refuse_stranger(settings, lets_in, peer, HERE) is None
+
+
+def test_a_certificate_that_would_go_unused_is_refused() -> None:
+    with pytest.raises(ConfigError, match="add --tls-port 5010, or --tls-port 0"):
+        check_closed(Settings("1", HERE, **FILES), lets_in=False)
 
 
 @pytest.fixture
