@@ -16,7 +16,12 @@
 # What cannot be taken back, such as a message, waits in `on_commit`. What follows the data, such as
 # an index, asks with `on_undo` to be told.
 
-cdef list _handling = []  # the journals in which a handler is running, one for each node at most
+cdef extern from *:
+    """
+    static __thread PyObject *handling_journal = NULL;
+    """
+    PyObject* handling_journal  # the one whose handler this thread is running, or NULL
+
 cdef object _unassigned = object()  # in `written`: the key has only lost its value or a deadline
 
 
@@ -27,7 +32,8 @@ cdef class Journal:
     cdef readonly bint is_open
     cdef readonly bint has_handler  # the run is a handler's, and not a script's
     cdef unsigned long thread
-    cdef list logs
+    cdef Log newest
+    cdef KeyLog spare  # saves most runs two allocations
     cdef list commit_calls
     cdef list undo_calls
     cdef object failure  # an exception that dooms the run, even if the handler has caught it
@@ -35,7 +41,8 @@ cdef class Journal:
     cdef readonly dict spliced_lists
 
     # For a handler
-    cdef list keyspaces  # those whose trackers have notes for the review
+    cdef Keyspace first  # the first whose tracker has notes for the review, or None
+    cdef list keyspaces  # any further ones
     cdef list tracked  # alternating containers and their tracked types
     cdef int pauses
     cdef bint has_saved_parts  # a command has saved a container inside another
@@ -47,23 +54,27 @@ cdef class Journal:
     cdef readonly set expiring_hashes  # the keys that may have got field deadlines back
 
     def __cinit__(self):
-        self.logs, self.commit_calls, self.undo_calls = [], [], []
+        self.commit_calls, self.undo_calls = [], []
         self.keyspaces, self.tracked = [], []
         self.spliced_lists, self.assigned = {}, {}
         self.expiring_hashes = set()
 
-    cpdef begin(self):
-        """Start a run, which `commit` or `undo` must end."""
+    cpdef bint begin(self) except -1:
+        """Start a run, which `commit` or `undo` must end. Returns False if one is open already."""
+        if self.is_open:
+            return False
         self.is_open = True
         self.thread = PyThread_get_thread_ident()
         self.has_moved_keys = self.has_saved_parts = False
         if self.expiring_hashes:
             self.expiring_hashes.clear()
+        return True
 
     cdef int begin_handler(self) except -1:
+        global handling_journal
         self.begin()
         self.has_handler, self.word = True, 0
-        _handling.append(self)
+        handling_journal = <PyObject*> self
         return 0
 
     cdef inline bint is_here(self) noexcept:
@@ -95,40 +106,53 @@ cdef class Journal:
 
     def undo(self, /):
         """Take back all changes. `Store.undo` does this, and then attends to the stores."""
-        cdef Log log
+        cdef Log log = self.newest
         calls, self.undo_calls = self.undo_calls, []
         self.commit_calls = []
         self.stop()
         try:
-            for log in reversed(self.logs):
+            while log is not None:
                 log.undo()
+                log = log.earlier
         finally:
             self.forget()
         for function, arguments in calls:
             function(*arguments)
 
     cdef int stop(self) except -1:
-        cdef Log log
+        global handling_journal
+        cdef Log log = self.newest
         self.is_open = False
         if self.has_handler:
             self.has_handler = False
             self.untrack()
-            _handling.remove(self)
-        for log in self.logs:
+            handling_journal = NULL
+        while log is not None:
             log.stop()
+            log = log.earlier
         return 0
 
     cdef int forget(self) except -1:
         """Drop all references to stored values."""
         cdef Keyspace data
-        del self.logs[:]
+        cdef Log log
+        while self.newest is not None:  # a long chain must not be freed by recursion
+            log = self.newest
+            self.newest, log.earlier = log.earlier, None
+            if type(log) is KeyLog:
+                self.spare = <KeyLog> log
+                self.spare.reset()
         self.failure = None
         if self.undo_calls:
             self.undo_calls = []
+        if self.first is not None:
+            self.first.tracker.fetched = self.first.tracker.written = None
+            self.first = None
         if self.keyspaces:
             for data in self.keyspaces:
                 data.tracker.fetched = data.tracker.written = None
             del self.keyspaces[:]
+        if self.assigned:
             PyDict_Clear(self.assigned)
         return 0
 
@@ -143,13 +167,16 @@ cdef class Journal:
 
     cdef inline Log add(self, Log log, object target):
         log.journal, log.target = self, target
-        self.logs.append(log)
+        log.earlier, self.newest = self.newest, log
         return log
 
     cdef KeyLog keys_of(self, Keyspace data):
         if data.log is None:
-            data.log = <KeyLog> self.add(KeyLog.__new__(KeyLog), data)
-            data.log.entries, data.log.old = data, {}
+            if self.spare is None:
+                self.spare = KeyLog.__new__(KeyLog)
+                self.spare.old = {}
+            data.log, self.spare = <KeyLog> self.add(self.spare, data), None
+            data.log.entries = data
         return data.log
 
     cdef DeadlineLog log_deadlines(self, DeadlineTable table):
@@ -361,7 +388,10 @@ cdef class Journal:
     cdef inline KeyTracker join(self, Keyspace data):
         if data.tracker.written is None:
             data.tracker.written = {}
-            self.keyspaces.append(data)
+            if self.first is None:
+                self.first = data
+            else:
+                self.keyspaces.append(data)
         return data.tracker
 
     cdef int fetch(self, Keyspace data, object key, object value) except -1:
@@ -425,15 +455,14 @@ def run_built_in(function, tuple arguments, dict keywords, /):
 
     There, the reply is a copy, as that of `node.call` is. The journal does not know its parts.
     """
-    cdef Journal journal
-    for journal in _handling:
-        if journal.is_here():
-            journal.pause()
-            try:
-                return copied(function(*arguments, **keywords), _copy_other)
-            finally:
-                journal.resume()
-    return function(*arguments, **keywords)
+    if handling_journal is NULL:
+        return function(*arguments, **keywords)
+    cdef Journal journal = <Journal> handling_journal
+    journal.pause()
+    try:
+        return copied(function(*arguments, **keywords), _copy_other)
+    finally:
+        journal.resume()
 
 
 cdef object _copy_other = None

@@ -66,6 +66,7 @@ cdef inline Log log_of(object container):
 @cython.no_gc
 cdef class Log:
     cdef Journal journal
+    cdef Log earlier  # the journal's logs form a chain, which unlike a list needs no memory
     cdef object target
     cdef bint is_lent
     cdef bint is_large  # its parts are lent one by one, as the handler reaches them
@@ -400,6 +401,13 @@ cdef class KeyLog(DictLog):
     cdef int stop(self) except -1:
         (<Keyspace> self.target).log = None
         return 0
+
+    cdef void reset(self) noexcept:
+        """Prepare for another run."""
+        self.journal = self.target = self.entries = None
+        self.added = self.removals = self.whole = self.patches = None
+        self.patched_bytes = 0
+        PyDict_Clear(self.old)
 
     cdef int note_patch(self, object key, Py_ssize_t offset, Py_ssize_t count) except -1:
         """Call this before `pack_unshared`, which copies a string that `old` refers to."""

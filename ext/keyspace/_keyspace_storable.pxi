@@ -168,7 +168,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         return str(value)
     if is_scalar(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
         return value
-    if _handling and type(value) in _plain_kinds and tracking_log(value) is not None:
+    if handling_journal is not NULL and type(value) in _plain_kinds and tracking_log(value):
         return call_plain(value, copied, (other,))
     if left[0] < PY_SSIZE_T_MAX:  # the maximum means that there is no budget
         left[0] -= len(value) if category(value) == CONTAINER else 1

@@ -85,9 +85,10 @@ cdef class JournaledHandler:
             if tracker.held_lists:
                 PyDict_Clear(tracker.held_lists)
 
-        for key in tracker.notes.dropped_expiries or ():
-            if PyDict_Contains(self.data, key) and not self.data.deadlines.has(key):
-                self.checker.refuse_dropped_expiry(key)
+        if tracker.notes.dropped_expiries is not None:
+            for key in tracker.notes.dropped_expiries:
+                if PyDict_Contains(self.data, key) and not self.data.deadlines.has(key):
+                    self.checker.refuse_dropped_expiry(key)
         if unsettled is not None:
             self.store.settle_deadlines(unsettled)
         return result
@@ -101,9 +102,10 @@ cdef class JournaledHandler:
         if journal.failure is not None:
             raise journal.failure
         journal.untrack()
+        if journal.assigned or journal.keyspaces or journal.first.tracker.fetched is not None:
+            review = Review(self.checker)
+        changes += journal.review_keys(journal.first, review)
         for data in journal.keyspaces:
-            if review is None and (journal.assigned or data.tracker.fetched is not None):
-                review = Review(self.checker)
             changes += journal.review_keys(data, review)
         self.outcome.word += changes
 

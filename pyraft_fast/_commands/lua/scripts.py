@@ -64,6 +64,7 @@ HELP: Final = [
 ]
 
 _RAFT_EXCEPTION: Final = RaftException  # mypyc looks an imported name up at each use
+_JOURNAL: Final[int] = JOURNAL
 _cached_sha_of: Final = lru_cache(CACHED_SHAS_MAX)(sha_of)
 
 
@@ -160,11 +161,9 @@ def run(
         caller.is_out_of_memory = not allows_oom and store.scripts.full_index == _index_of(store)
 
     # A script that a handler runs is part of that handler's write.
-    is_undoable = caller.is_logged and store.level >= JOURNAL
+    is_undoable = caller.is_logged and store.level >= _JOURNAL
     journal = store.journal
-    is_outermost = is_undoable and not journal.is_open
-    if is_outermost:
-        journal.begin()
+    is_outermost = is_undoable and journal.begin()
     try:
         reply = _engine(store.level).run(sha, text, words, count, caller, function)
     except ReplyError as error:
