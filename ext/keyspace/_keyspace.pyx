@@ -534,10 +534,10 @@ cdef class Keyspace(GrowingDict):
     def keep(self, key, value, /):
         """Set a key without checking the value, and keep its deadline."""
         self.tracker.check_change(key)
-        if self.tracker.in_journaled_handler():
-            self.tracker.journal.note_stored(self, key, value)
-        elif self.tracker.journal.has_handler:
+        if self.tracker.journal.has_handler:
             self.tracker.journal.note_conversion(self, key, value)
+            if self.tracker.in_write_handler():
+                self.tracker.journal.note_stored(self, key, value)
         elif self.tracker.in_write_handler():
             self.tracker.notes.note_replaced(key, PyDict_GetItemWithError(self, key))
         self.place(key, value)

@@ -241,6 +241,8 @@ cdef class Journal:
         if log is not None:
             if is_first:
                 log.limit_memory()
+            if count == 1 and log.elements is not None:  # it may be moving to another list
+                lend_element(items, items[at], at)
             log.note_splice(at, count, added)
 
     cdef Log begin_log(self, object container):
@@ -416,14 +418,23 @@ cdef class Journal:
     cdef int note_conversion(self, Keyspace data, object key, object value) except -1:
         """The container at a key is about to be replaced by one of another type, with its parts."""
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
-        if found is not NULL and not is_scalar(found) and self.is_lent(<object> found):
-            self.note_stored(data, key, value)
-        return 0
+        if found is NULL or is_scalar(found) or not self.is_lent(<object> found):
+            return 0
+        # The new container has no log, and so cannot lend its parts when the handler reaches them.
+        old = <object> found
+        cdef Log log = log_of(old)
+        if log is not None and log.is_large and type(log) is ListLog:
+            lent_slice(old, slice(None))
+        elif log is not None and log.is_large and PyDict_Check(old):
+            lend_entries(old)
+        return self.note_stored(data, key, value)
 
-    def note_move(self, source, Keyspace data not None, key, target, /):
+    def note_move(self, element, source, Keyspace data not None, key, target, /):
         """Call this before a command moves an element from one list to `target`, at this key."""
         if self.is_lent(source):
             self.fetch(data, key, target)
+        elif self.has_handler:  # the target may be the handler's, and takes it for a new element
+            self.lend(element)
 
     cdef u64 review_keys(self, Keyspace data, Review review) except? 0:
         cdef KeyTracker tracker = data.tracker

@@ -554,7 +554,7 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
         taker = RedisList()
         store.data.create(target, taker)
     if type(element) is not str:
-        store.journal.note_move(giver, store.data, target, taker)
+        store.journal.note_move(element, giver, store.data, target, taker)
     if store.spliced_lists:
         store.journal.note_splice(taker, 0 if to_left else len(taker), 0, (element,))
     if not to_left:

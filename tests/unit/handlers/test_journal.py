@@ -129,6 +129,25 @@ def test_a_small_change_copies_no_large_container(node, statements):
     assert peak_bytes < 4 * count
 
 
+@pytest.mark.parametrize("count", SIZES)
+@pytest.mark.parametrize(
+    "statements",
+    [
+        "node.function('rpop', 'jobs'); data['jobs'][0].clear()",
+        "data['users']; node.call('hexpire', 'users', 9, 'fields', 1, 'x')"
+        "; data['users'][1].clear()",
+        "data['new'] = [1]; node.call('rpoplpush', 'jobs', 'new'); data['new'][0].clear()",
+        "data['new'] = [1]; data['jobs']; node.call('rpoplpush', 'jobs', 'new')"
+        "; data['new'][0].clear()",
+        "node.function('rpoplpush', 'jobs', 'new'); data['new'][0].clear()",
+    ],
+)
+def test_a_part_that_a_command_has_put_into_another_container_is_restored(node, count, statements):
+    fill(node, count)
+    node.run("hset", "users", "x", "1")
+    fail(node, statements)
+
+
 def test_a_large_container_that_a_reader_holds_is_not_copied(node):
     fill(node, 2000)
     held = node.data["users"]
