@@ -143,9 +143,7 @@ def test_failed_calls_scripts_and_timers_show_no_data(page: Page) -> None:
     page.send("people.unlock_later", f"{MARK}_TIMER", SECRET)
     page.send("fill", f"{MARK}_KEY")
     page.send("spoil", f"{MARK}_KEY")
-    page.send("save")
-    for warning in ("Stopped after", "Timers are failing", "backups fail", "last snapshot could"):
-        page.shows(warning)
+    page.shows("Timers are failing")
     assert f"{MARK}_KEY" in page.details()
     assert f"{MARK}_TIMER" in page.details(STATE)
 

@@ -143,8 +143,8 @@ ALLOWED = {
     "ttl": "shop:a prices:pen", "check": "shop:a prices:pen", "setdefault": "shop:a prices:pen",
     "strlen": "shop:a prices:pen drop:box", "memory usage": "shop:a prices:pen drop:box",
     "request get": "shop:a prices:pen", "function get": "shop:a prices:pen",
-    "request look shop:a get": "shop:a prices:pen", "expire": "shop:a drop:box",
-    "set": "shop:a drop:box", "update": "shop:a drop:box", "pop": "shop:a",
+    "request look shop:a get": "shop:a prices:pen", "set": "shop:a drop:box",
+    "update": "shop:a drop:box", "expire": "shop:a drop:box", "pop": "shop:a",
     "getdel": "shop:a", "del": "shop:a drop:box", "walk": "", "values": "", "clear": "",
 }  # fmt: skip
 

@@ -56,7 +56,8 @@ class InterleavedNode:
         )
         log_max = rng.choice([1_000_000, 5, 5])
         digests = rng.choice(["off", "sampled"])
-        self.node = FakeNode(folder, self.log, log_max=log_max, digests=digests)
+        # Its clients come through a Unix socket, and so have no address that shows their host.
+        self.node = FakeNode(folder, self.log, log_max=log_max, digests=digests, protected=False)
         self.callbacks = Callbacks(self.node)
         self.progress_at = 0.0  # when one of the node's own batches was last applied
         self.service = NodeService(
