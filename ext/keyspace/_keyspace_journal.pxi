@@ -46,7 +46,7 @@ cdef class Journal:
     cdef list tracked  # alternating containers and their tracked types
     cdef int pauses
     cdef bint has_saved_parts  # a command has saved a container inside another
-    cdef dict assigned  # the containers that it has stored under keys, by address
+    cdef dict assigned  # the containers that it has stored under keys, and fetched tuples
     cdef u64 word  # the digest of changes that concern no single key
 
     # What the stores must catch up with after an undo
@@ -404,6 +404,8 @@ cdef class Journal:
         if tracker.fetched is None:
             tracker.fetched = {}
         tracker.fetched[key] = value
+        if type(value) is tuple:  # it gets no log, by which `is_lent` would know it in a RENAME
+            self.assigned[address_of(value)] = value
         self.note_kind(key, value)
         self.note_raw_texts(data, key)
         return self.lend(value)

@@ -49,12 +49,14 @@ def fill(node, count):
         "data['users'][1]['tags'] = {1}; node.call('hexpire', 'users', 9, 'fields', 1, 'x')",
         "data['users'][1]['tags'] = {1}; node.call('swapdb', 0, 1)",
         "node.function('hset', 'users', 'x', {1})",
+        "data['pair'][0].append({1}); node.call('rename', 'pair', 'other')",
         "x = []\nfor _ in range(50): x = [x, x]\ndata['jobs'][1] = x",
     ],
 )
 def test_a_value_that_cannot_be_stored_is_refused_at_any_size(node, count, mistake):
     fill(node, count)
     node.run("hset", "users", "x", "1")
+    node.write("data['pair'] = [], 1")
     before = node.state()
     with pytest.raises(TypeError, match="cannot be stored"):
         node.write(f"data['n'] = 1\n{mistake}")
