@@ -536,7 +536,8 @@ cdef class Keyspace(GrowingDict):
         self.tracker.check_change(key)
         if self.tracker.journal.has_handler:
             self.tracker.journal.note_conversion(self, key, value)
-            if self.tracker.in_write_handler():
+            # RENAME stores a hash whose fields expire this way.
+            if self.tracker.in_write_handler() or self.tracker.journal.is_lent(value):
                 self.tracker.journal.note_stored(self, key, value)
         elif self.tracker.in_write_handler():
             self.tracker.notes.note_replaced(key, PyDict_GetItemWithError(self, key))

@@ -49,6 +49,8 @@ def fill(node, count):
         "data['users'][1]['tags'] = {1}; node.call('hexpire', 'users', 9, 'fields', 1, 'x')",
         "data['users'][1]['tags'] = {1}; node.call('swapdb', 0, 1)",
         "node.function('hset', 'users', 'x', {1})",
+        "node.call('hexpire', 'users', 9, 'fields', 1, 'x'); data['users'][1]['tags'] = {1}"
+        "; node.call('rename', 'users', 'other')",
         "data['pair'][0].append({1}); node.call('rename', 'pair', 'other')",
         "x = []\nfor _ in range(50): x = [x, x]\ndata['jobs'][1] = x",
     ],
