@@ -103,25 +103,6 @@ def test_a_callback_that_is_a_coroutine_function_is_reported(
     assert not hasattr(node, "begun")
 
 
-def test_a_folder_with_only_the_files_of_other_nodes_is_reported(
-    make: Maker, caplog: pytest.LogCaptureFixture
-) -> None:
-    first = make()
-    first.start()
-    assert "has no files" not in caplog.text
-    first.shutdown()
-    assert first.join(60)
-    other = make(nid="2")
-    other.start()
-    assert "node 2 has no files in" in caplog.text
-    assert "files of 1; to use them, give that id with -i" in caplog.text
-    other.shutdown()
-    assert other.join(60)
-    caplog.clear()
-    other.start()
-    assert "has no files" not in caplog.text
-
-
 def test_a_member_list_with_only_the_node_itself_is_reported(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:

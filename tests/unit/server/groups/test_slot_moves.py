@@ -13,7 +13,6 @@ from pyraft_fast._base.serialization import packb
 from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.spec import READ, SPECS, WRITE, spec_for
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, slot_of
-from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast._server.groups import chunks, keys
 from pyraft_fast._server.groups.backups import BackupParts
 from pyraft_fast._server.groups.codec import encode
@@ -273,8 +272,8 @@ def test_flags_of_a_program_do_not_divide_its_cluster():
     parser = argparse.ArgumentParser()
     parser.add_argument("--group-count")
     parser.add_argument("--group-number")
-    add_default_flags(parser)
-    given = raft.settings_of(parser.parse_args(["-a", "127.0.0.1:5010", "--group-number", "0"]))
+    args = raft.parse_default_args(parser, ["-a", "127.0.0.1:5010", "--group-number", "0"])
+    given = raft.settings_of(args)
     assert (given["group_count"], given["group_number"]) == (1, None)
 
 
