@@ -4,6 +4,7 @@ import functools
 
 from pyraft_fast._commands.data import strings
 from pyraft_fast._commands.handlers.signatures import Key, read_handler, write_handler
+from pyraft_fast.errors import CommandError
 
 BEADS = [bead for number in range(6) for bead in (f"bead{number}", 2**100 + number)]
 
@@ -42,11 +43,22 @@ def thread(node, key: Key):
     return len(BEADS)
 
 
+@write_handler
+def spoil(node, key: Key):
+    """Ruins a key and then fails, so neither clients nor a move may see any of it."""
+    value = node.data.get(key)
+    if isinstance(value, (dict, list)):
+        value.clear()
+    node.call("del", key)
+    node.call("rpush", key, "spoilt")
+    raise CommandError("regretted")
+
+
 @read_handler
 def marks(node, key: Key):
     return node.data.get(f"{{{key}}}:count")
 
 
-HANDLERS = {"relay": relay, "stock": stock, "marks": marks, "thread": thread}
+HANDLERS = {"relay": relay, "stock": stock, "marks": marks, "thread": thread, "spoil": spoil}
 HANDLERS["borrow"] = [borrow, "we", 3, 0]
 HANDLERS["getdel"] = [mark, "we", 1, 1]  # it looks like the built-in command, which has one key

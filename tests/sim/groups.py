@@ -309,6 +309,15 @@ class GroupPair:
                     require(str(reply).startswith(REFUSALS), "an error a client may see", reply)
             await asyncio.sleep(self.random.random() * 0.04)
 
+    async def spoiler(self):
+        """Call a handler that fails. The clients' histories show whether it has left a trace."""
+        while self.is_stormy:
+            words = "spoil", self.random.choice([*KEYS, *COLLECTIONS, "beads"])
+            for group in self.groups:
+                (reply,) = await self.send(group.leader(), words)
+                self.counts["failed handlers"] += "regretted" in str(reply)
+            await asyncio.sleep(self.random.random() * 0.04)
+
     async def tallier(self):
         """Call the machine at any node. Only group 0 may run it."""
         while self.is_stormy:
@@ -393,6 +402,9 @@ class GroupPair:
             require(first.state.shares, "slots wait for a group's voters", len(second.machines))
             second.grow()
         self.wait("both groups join", self.is_at_rest)
+        for group in self.groups:
+            group.operator.upgrade_later()
+            self.wait("the group has the newest level", group.operator.has_upgraded)
         # Nobody could stop the founder if its files were put back from the time when it was alone.
         second.machines["1"].past.clear()
 
@@ -400,7 +412,7 @@ class GroupPair:
         self.found()
         self.finish("keys are set", [self.spawn(self.call(["set", key, key])) for key in RESTING])
         self.finish("collections are filled", [self.spawn(self.fill(key)) for key in COLLECTIONS])
-        actors = [self.operator(), self.saboteur(), self.tallier()]
+        actors = [self.operator(), self.saboteur(), self.tallier(), self.spoiler()]
         if self.has_beads:
             self.finish("the beads are threaded", [self.spawn(self.thread_beads())])
             actors.append(self.threader())

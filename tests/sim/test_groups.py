@@ -53,6 +53,7 @@ def test_histories_are_linearizable_while_slots_move(first):
     assert counts["moves: success"] > len(seeds)
     assert counts["redirections"] and counts["repeated writes"] and counts["calls through handlers"]
     assert counts["machine calls redirected without a flag"]
+    assert counts["failed handlers"]
 
 
 @pytest.mark.long
