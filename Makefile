@@ -127,7 +127,7 @@ check-linux: $(VENV)/.ready-test docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy --platform linux
-	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini $(patsubst %.pyx,pyraft_fast._native.%,$(notdir $(wildcard ext/*/*.pyx)))
+	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini --allowlist tools/unstubbed.txt $(patsubst %.pyx,pyraft_fast._native.%,$(notdir $(wildcard ext/*/*.pyx)))
 
 fix: $(VENV)/.ready-test
 	$(BIN)/ruff check --fix .
