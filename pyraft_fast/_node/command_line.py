@@ -219,9 +219,10 @@ def _log_sources(variables: list[str], warnings: list[str]) -> None:
     logger = get_logger(LOGGER)
     if variables:
         logger.info("settings from the environment: %s", ", ".join(variables))
-    for variable in environment.given_in(os.environ) if is_under_dev() else ():
-        if variable not in variables:
-            logger.warning("`dev` ignores %s; give its flag instead", variable)
+    if is_under_dev():
+        for variable in environment.given_in(os.environ):
+            if variable not in variables:
+                logger.warning("`dev` ignores %s; give its flag instead", variable)
     for warning in warnings:
         logger.warning("%s", warning)
 

@@ -1,4 +1,4 @@
-"""Tokens. Whoever knows their secret can act as any user, so it has no default."""
+"""Tokens. Anybody with their secret can act as any user, so it has no default."""
 
 import os
 from typing import Annotated

@@ -96,7 +96,9 @@ class Confirmations:
         index = self._running_digest.index
         until = max(index, self._asked_until)
         note = self._note(index, until)
-        for nid in nids if note else ():
+        if not note:
+            return
+        for nid in nids:
             self._link.send_note(nid, note, awaited=until)
 
     def sweep(self, now: float) -> bool:
