@@ -20,7 +20,7 @@ They are all included here, and share one namespace. Start with `_keyspace_track
 
     who may change what      tracker, reading, copies, slots, deadlines
     all or nothing           transaction, journal, logs, tracked, heaps
-    checking write handlers  review, notes, storable, enums, answers
+    checking write handlers  review, notes, storable, enums
     the same below level 12  handler, writing, sharing
     comparing nodes          digest, changes, outcome, full_check, depth
     the time of a command    moments
@@ -156,7 +156,6 @@ include "_keyspace_raw.pxi"
 include "_keyspace_moments.pxi"
 include "_keyspace_outcome.pxi"
 include "_keyspace_sharing.pxi"
-include "_keyspace_answers.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_handler.pxi"
 include "_keyspace_logs.pxi"
@@ -479,7 +478,7 @@ cdef class Keyspace(GrowingDict):
 
     cdef bint needs_views(self) except -1:
         """Whether the views and iterators of a plain dict would show the caller too much."""
-        if self.tracker.runner_here() == READ_HANDLER:
+        if self.tracker.runner_here() == READ_HANDLER or self.tracker.in_journaled_read():
             self.tracker.read_copies.has_lazy = True  # a view in its answer must not outlive it
         return self.tracker.is_other_thread() or self.tracker.is_outside()
 
@@ -559,6 +558,8 @@ cdef class Keyspace(GrowingDict):
         if not tracker.has_plain_lists or is_scalar(<PyObject*> value):
             return value
 
+        if tracker.in_journaled_read():
+            return tracker.read_copies.get(key, value)
         if tracker.in_write_handler():
             if type(value) is not dict and isinstance(value, deque):
                 value = self.convert_deque(key, value)
@@ -621,6 +622,8 @@ cdef class Keyspace(GrowingDict):
                 value = self.without_due_fields(value)
             return self.tracker.machine_copies.get(key, value, self.tracker.has_plain_lists)
         given = self.for_program(key, value)
+        if self.tracker.in_journaled_read():
+            return given
         if self.tracker.is_recording() and not self.tracker.is_outside():
             self.tracker.note_fetch(key, given)
             if self.tracker.in_journaled_handler():

@@ -27,7 +27,6 @@ cdef class WriteHandler:
     cdef Outcome outcome
     cdef Keyspace data
     cdef Deadlines deadlines
-    cdef bint has_warned  # of a True inside its answer
 
     def __init__(self, run, store, checker, /):
         self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
@@ -76,8 +75,6 @@ cdef class WriteHandler:
         # A handler may also fail by returning an exception.
         if self.end(result, None) and isinstance(result, BaseException):
             self.checker.check_error(result)
-        if not self.has_warned:
-            self.has_warned = warn_of_inner_true(tracker, self.name, result)
         return result
 
     cdef inline int end(self, object result, object error) except -1:

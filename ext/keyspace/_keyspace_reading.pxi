@@ -86,7 +86,6 @@ cdef class ReadHandler:
     cdef object new_calls
     cdef object calls  # or None before the first run
     cdef object name
-    cdef bint has_warned  # of a True inside its answer
 
     def __init__(self, run, KeyTracker tracker not None, copier, new_calls, name, /):
         self.run, self.tracker, self.copier = run, tracker, copier
@@ -95,34 +94,35 @@ cdef class ReadHandler:
     def call(self, node, words, /):
         """Run the handler."""
         cdef KeyTracker tracker = self.tracker
-        # Inside another read, or a write that is being digested, we leave the copies to that outer
-        # command.
-        if tracker.digest.is_on or tracker.rules().is_read:
+        cdef bint is_journaled = tracker.in_journaled_handler()
+        # Inside another read, we leave the copies to that one. Below level 12, so we do inside a
+        # write that is being digested.
+        if tracker.rules().is_read or (tracker.digest.is_on and not is_journaled):
             return self.run(node, words)
 
         cdef bint is_outermost = tracker.handler is None
         cdef Runner outer = tracker.enter(tracker.rules().in_read)
         if is_outermost:
             tracker.name_handler(self.name)
+        if is_journaled:
+            tracker.journal.pause()
 
         try:
-            if tracker.runner == READ_HANDLER and self.name is not None:
-                answer = self.run_alone(node, words)
-            else:
-                # A machine has a context of its own, and encodes its answer before we see it.
-                tracker.read_copies.are_whole = True
-                answer = self.run(node, words)
-            if is_outermost and self.name is not None and not self.has_warned:
-                self.has_warned = warn_of_inner_true(tracker, self.name, answer)
-            return answer
+            if self.name is not None and (is_journaled or tracker.runner == READ_HANDLER):
+                return self.run_plain(node, words)
+            # A machine has a context of its own, and encodes its answer before we see it.
+            tracker.read_copies.are_whole = True
+            return self.run(node, words)
         finally:
+            if is_journaled:
+                tracker.journal.resume()
             tracker.leave(outer)
             if is_outermost:
                 tracker.end_handler()
             tracker.read_copies.end()
 
-    cdef object run_alone(self, object node, object words):
-        """Run a plain handler that is no part of a write. Its answer holds no lazy copy."""
+    cdef object run_plain(self, object node, object words):
+        """Run a plain handler. Its answer holds no lazy copy."""
         cdef ReadCopies copies = self.tracker.read_copies
         copies.are_whole = False
         try:

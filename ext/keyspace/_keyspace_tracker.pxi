@@ -97,7 +97,6 @@ cdef class KeyTracker:
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.for_program`
     cdef public bint hides_from_machines  # a machine's write does not see expired keys
     cdef public object store  # says which keys have expired; None unless programs see this one
-    cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
 
     def __cinit__(self, Journal journal=None, /):
         self.journal = Journal() if journal is None else journal
@@ -153,6 +152,10 @@ cdef class KeyTracker:
 
     cdef inline bint in_journaled_handler(self) noexcept:
         return self.journal.has_handler and self.in_write_handler()
+
+    cdef inline bint in_journaled_read(self) noexcept:
+        """Whether a journaled handler has requested the running read, which then gets copies."""
+        return self.runner_here() == READ_IN_WRITE and self.journal.has_handler
 
     cpdef bint in_machine_write(self) noexcept:
         """Whether this thread runs a machine's write."""

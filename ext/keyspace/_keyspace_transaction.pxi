@@ -22,7 +22,6 @@ cdef class JournaledHandler:
     cdef KeyTracker tracker
     cdef Outcome outcome
     cdef Keyspace data
-    cdef bint has_warned  # of a True inside its answer
 
     def __init__(self, run, store, checker, /):
         self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
@@ -55,8 +54,6 @@ cdef class JournaledHandler:
         if review is not None:
             review.settle(result, words)
         journal.announce()
-        if not self.has_warned:
-            self.has_warned = warn_of_inner_true(tracker, self.name, result)
         return result
 
     cdef object run_in_store(self, object node, object words):

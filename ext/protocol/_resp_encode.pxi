@@ -5,6 +5,8 @@
 # The same happens as soon as a reply grows too long, since a short command can ask for any amount
 # of data.
 
+from pyraft_fast._native._entry_level cimport INNER_BOOLEANS, entry_allows
+
 cdef extern from "Python.h":
     bint PyUnicode_IS_ASCII(object text)
     void* PyUnicode_DATA(object text)
@@ -182,6 +184,12 @@ cdef int put_int(Out* out, object number) except -1:
     return put_bulk(out, PyBytes_AS_STRING(digits), PyBytes_GET_SIZE(digits))
 
 
+cdef int put_boolean(Out* out, bint is_true) except -1:
+    if out.proto >= 3:
+        return put_line(out, 35, b"t" if is_true else b"f")  # '#'
+    return put_head(out, 58, is_true)  # ':'
+
+
 @cython.binding(True)
 def float_digits(double number, /):
     """Format a float for clients: 3, 0.1, 1734780000000000000, 1e+20, 1e-7, inf, nan."""
@@ -277,10 +285,10 @@ cdef int put_value(Out* out, object value, int depth) except -1:
         return put_int(out, value)
     if value is None:
         return put_raw(out, b"_\r\n", 3) if out.proto >= 3 else put_raw(out, b"$-1\r\n", 5)
-    if value is True:
-        return put_raw(out, b"+OK\r\n", 5)
-    if value is False:
-        return put_raw(out, b":0\r\n", 4)
+    if kind is bool:
+        if depth and entry_allows(INNER_BOOLEANS):
+            return put_boolean(out, value)
+        return put_raw(out, b"+OK\r\n", 5) if value else put_raw(out, b":0\r\n", 4)
     if kind is bytes:
         return put_bulk(out, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
     if kind is list:
@@ -332,8 +340,8 @@ cdef int put_other(Out* out, object value, int depth) except -1:
     if isinstance(value, (bytes, bytearray, memoryview)):
         data = bytes(value)
         return put_bulk(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
-    if isinstance(value, Boolean) and out.proto >= 3:
-        return put_line(out, 35, b"t" if value else b"f")  # '#'
+    if isinstance(value, Boolean):
+        return put_boolean(out, value)
     if isinstance(value, int):
         return put_int(out, value)
     if isinstance(value, float):

@@ -5,6 +5,7 @@ cdef enum:  # as in _store/rules.py
     MATCHED_TEXTS = 10
     LIVE_ITERATORS = 10
     JSON_VALUES = 11
+    INNER_BOOLEANS = 12
 
 cpdef begin_entry(int level)
 cpdef end_entry()

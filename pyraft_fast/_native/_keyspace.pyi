@@ -36,7 +36,6 @@ def asked(tracker: KeyTracker) -> bool: ...
 def storable_key(key: object, is_inner: bool = True, /) -> bool: ...
 
 MACHINE_ADVICE: Final[str]
-CONTROLS: Final[frozenset[str]]
 
 @final
 class KeyGuard:
@@ -120,7 +119,6 @@ class KeyTracker:
     has_plain_lists: bool
     hides_from_machines: bool
     store: Any
-    on_inner_true: Callable[[str], None] | None
 
     def __new__(cls, journal: Journal | None = None, /) -> KeyTracker: ...
     def begin_machine_write(self, copier: Callable[[Any], Any], /) -> None: ...

@@ -1,6 +1,6 @@
-"""Warnings about plain handlers, for what does not affect the data. `mistakes` has the rest.
+"""Warnings about plain handlers, for what costs only memory. `mistakes` has the rest.
 
-Each text continues a sentence that begins with the handler's name: "handler 'pay' answered ...".
+Each text continues a sentence that begins with the handler's name: "handler 'pay' fetched ...".
 """
 
 from typing import Final
@@ -15,10 +15,6 @@ logger = get_logger(__name__)
 # `_server.dispatch.bound_command` removes it, and says so in the error reply.
 HAS_KEPT_CHANGES: Final = "_has_kept_changes"
 
-INNER_TRUE: Final = (
-    "answered with True inside a list or dict, which a Redis client gets as 'OK'. To send "
-    "booleans, return raft.with_booleans(answer)"
-)
 DECODED_VALUES: Final = (
     "fetched hashes or lists with long binary values from node.data. Those have become Python "
     "strings, which take up to four times the memory until the node restarts. Commands leave them "
@@ -27,7 +23,7 @@ DECODED_VALUES: Final = (
 
 
 class HandlerWarnings:
-    """Logs each of the warnings above once per handler."""
+    """Logs each warning once per handler."""
 
     def __init__(self) -> None:
         self._logged: set[tuple[str, str]] = set()

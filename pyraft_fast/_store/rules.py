@@ -190,3 +190,4 @@ JOURNAL: Final = 12
 # A handler fails for a likely mistake, such as an assignment that silently removes a deadline.
 REFUSED_MISTAKES: Final = 12
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string
+INNER_BOOLEANS: Final = 12  # True inside a list or dict is encoded as a boolean, and not as OK

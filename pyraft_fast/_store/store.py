@@ -66,7 +66,7 @@ from pyraft_fast._store.codes import (
 )
 from pyraft_fast._store.databases import COUNT_FIRST, Databases
 from pyraft_fast._store.field_expiry import FieldExpiry
-from pyraft_fast._store.handler_warnings import DECODED_VALUES, INNER_TRUE, HandlerWarnings
+from pyraft_fast._store.handler_warnings import DECODED_VALUES, HandlerWarnings
 from pyraft_fast._store.interfaces import Key as Key
 from pyraft_fast._store.libraries import Libraries
 from pyraft_fast._store.mistakes import DURATION_AS_DEADLINE
@@ -229,7 +229,6 @@ class Store:
             # Look it up at each call, since the server replaces that function in `main`.
             self.watches.runs_replicated = lambda: main.watches.runs_replicated()
         # Warns of a True inside a handler's answer, which a Redis client would get as "OK".
-        self.tracker.on_inner_true = partial(self.databases.warnings.warn, warning=INNER_TRUE)
 
     def new_database(self, number: int | str) -> Store:
         """Create another database of this store. Only `Databases` calls this."""

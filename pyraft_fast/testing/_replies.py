@@ -41,40 +41,13 @@ def as_received(command: object, answer: object) -> Any:
 
 
 def warn_if_unsendable(command: object, answer: object) -> None:
-    """Warn if a real client would get an error for this answer, or "OK" for True in a dict."""
+    """Warn if a real client would get an error for this answer."""
     if match := UNSENDABLE.search(encode(answer, 3)):
         warnings.warn(
             f"{command} answers with a {match[1].decode()}, so a real client would get an error "
             "after it has run; return numbers, strings, lists and dicts",
             stacklevel=3,
         )
-    elif _has_true_field(answer):
-        warnings.warn(
-            f"{command} answers with True inside a dict, which a real client would get as 'OK'; "
-            "return raft.with_booleans(answer)",
-            stacklevel=3,
-        )
-
-
-def _has_true_field(answer: object) -> bool:
-    """Whether any dict within the answer has True as a value.
-
-    True in a list does not count: a transaction's answer has one for each OK, as intended.
-    """
-    unseen = [answer]
-    seen = set()
-    while unseen:
-        value = unseen.pop()
-        if id(value) in seen:
-            continue
-        seen.add(id(value))
-        if isinstance(value, dict):
-            if any(field is True for field in value.values()):
-                return True
-            unseen += value.values()
-        elif isinstance(value, (list, tuple)):
-            unseen += value
-    return False
 
 
 class SimulatedTime(Protocol):

@@ -51,8 +51,8 @@ def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     For a `bool`, clients send 1, 0, `true` or `false`.
 
     It should return plain data. A `Decimal`, date or `UUID` reaches clients as text, and other web
-    workers get it that way too. `True` and `False` are sent as OK and 0, even inside a list or
-    dict, unless you wrap the answer in `with_booleans`.
+    workers get it that way too. `True` and `False` are sent as OK and 0. Inside a list or dict,
+    or wrapped in `with_booleans`, they are booleans.
     """
     mark(function, kind=WRITE, is_typed=True)
     return function

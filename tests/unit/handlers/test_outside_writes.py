@@ -257,3 +257,29 @@ def test_a_thread_can_send_what_it_has_read(tmp_path):
         node.call("rpush", "history", node.data["prices"])
         node.request("rpush", "history", node.data["prices"], strict=True)
         assert node.data["history"] == [{"pen": "3"}] * 2
+
+
+@NOT_COMPARED
+@pytest.mark.parametrize("count", [3, 3000])
+def test_a_read_that_a_write_requests_works_on_copies(count):
+    def fill(node, words):
+        node.data["jobs"] = [{"id": -number} for number in range(count)]
+
+    def oldest(node, words):
+        jobs = node.data["jobs"]
+        jobs.sort(key=lambda job: job["id"])
+        jobs[0]["is_shown"] = True
+        return jobs[0]
+
+    def add(node, words):
+        jobs = node.data["jobs"]
+        found = node.request("oldest")
+        jobs.append({"id": 1})
+        return found["id"]
+
+    table = {"fill": [fill, "we", 0, 0], "oldest": [oldest, "r", 0, 0], "add": [add, "we", 0, 0]}
+    with Cluster(handlers=table) as cluster:
+        cluster.send("fill")
+        assert [cluster.send("add") for _ in range(20)] == [1 - count] * 20
+        expected = [{"id": -number} for number in range(count)] + [{"id": 1}] * 20
+        assert copy.deepcopy(cluster.node.data["jobs"]) == expected

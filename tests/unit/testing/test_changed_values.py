@@ -78,19 +78,6 @@ def test_a_test_is_warned_of_an_answer_that_no_client_can_get(shop):
         assert shop.command("price") == {"total": PRICE}
 
 
-def test_a_test_is_warned_of_a_field_that_clients_get_as_ok(recwarn):
-    def echo(node, words):
-        return words[1]
-
-    with Cluster(Till, handlers={"same": [echo, "r", 1, 1]}, nodes=1) as cluster:
-        for answer in True, [True], {"active": 1, "locked": False}:
-            assert cluster.command("same", answer) == answer
-        assert cluster.command("till.state") == {"open": 1}
-        assert not [one for one in recwarn if one.category is UserWarning]
-        with pytest.warns(UserWarning, match="same answers with True inside a dict"):
-            cluster.command("same", {"users": [{"active": True}]})
-
-
 @pytest.mark.parametrize("size", [5, 200])
 def test_a_refused_record_does_not_stay(shop, size):
     shop.command("fill", size)

@@ -3,6 +3,8 @@
 import pytest
 
 from pyraft_fast import raft
+from pyraft_fast._native._entry_level import begin_entry, end_entry
+from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster
 
@@ -24,18 +26,26 @@ def test_a_parameter_can_be_a_bool():
 
 
 @pytest.mark.parametrize("decorate", [raft.read_handler, raft.write_handler])
-def test_an_inner_true_is_warned_of_once_and_the_advice_works(decorate, caplog):
+def test_true_is_ok_alone_and_a_boolean_inside_an_answer(decorate):
     @decorate
-    def user(node, follows_advice: bool):
-        answer = {"active": True, "flags": [False]}
-        return raft.with_booleans(answer) if follows_advice else answer
+    def user(node, form: str):
+        answers = {"alone": True, "wrapped": raft.with_booleans(True)}
+        return answers.get(form, {"active": True, "flags": [*range(200), True, False]})
 
     with Cluster(handlers=[user], nodes=1) as cluster:
-        assert repr(cluster.send("user", 1)) == "{'active': True, 'flags': [False]}"
-        assert "with_booleans" not in caplog.text
-        for _ in range(2):
-            assert cluster.send("user", 0) == {"active": "OK", "flags": [0]}
-        assert caplog.text.count("raft.with_booleans(answer)") == 1
+        assert cluster.send("user", "alone") == "OK"
+        assert cluster.send("user", "wrapped") is True
+        answer = cluster.send("user", "inside")
+        assert repr((answer["active"], answer["flags"][-2:])) == "(True, [True, False])"
+
+
+@pytest.mark.parametrize(("level", "encoded"), [(11, b"+OK\r\n"), (12, b":1\r\n")])
+def test_a_script_of_an_old_entry_sees_an_inner_true_as_it_did(level, encoded):
+    begin_entry(level)
+    try:
+        assert encode([True]) == b"*1\r\n" + encoded
+    finally:
+        end_entry()
 
 
 def test_assigning_the_same_bool_over_a_deadline_is_refused():
