@@ -160,7 +160,7 @@ class ReadOnlyList(ProgramCopy, list):
 
 
 class FilledDict(ProgramCopy, dict):
-    """What a `LazyDict` becomes at its first change. Both need the same slots for that."""
+    """A `LazyDict` after its first change. Both need the same slots for that."""
 
     __slots__ = ("_stored", "_parts")
 

@@ -13,8 +13,8 @@
 # parts as the handler reaches them (_keyspace_tracked.pxi). When the handler returns, a review
 # checks and digests all that is lent or new (_keyspace_review.pxi).
 #
-# What cannot be taken back, such as a message, waits in `on_commit`. What follows the data, such as
-# an index, asks with `on_undo` to be told.
+# A message cannot be taken back, and so waits in `on_commit`. An index follows the data, and so
+# asks with `on_undo` to be told.
 
 cdef extern from *:
     """
@@ -49,7 +49,7 @@ cdef class Journal:
     cdef dict assigned  # the containers that it has stored under keys, and fetched tuples
     cdef u64 word  # the digest of changes that concern no single key
 
-    # What the stores must catch up with after an undo
+    # The stores must catch up with these after an undo.
     cdef readonly bint has_moved_keys  # within a dict, so that a scan's index is wrong
     cdef readonly set expiring_hashes  # the keys that may have got field deadlines back
 

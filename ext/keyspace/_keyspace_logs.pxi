@@ -1,4 +1,4 @@
-# What the journal keeps of each changed thing, to undo that change. Included by _keyspace.pyx.
+# The journal's logs, each of which can undo the changes of one thing. Included by _keyspace.pyx.
 #
 # A log begins before the first change of its `target`, and `undo` restores that very object. It
 # holds only what has changed, so that its cost does not depend on the target's size:

@@ -25,7 +25,7 @@ NOT_TEXT: Final = re.compile("[\0\ud800-\udfff]")
 # since a secret in base64 may begin with "//".
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
 ALSO: Final = re.compile(r"[\r\n][ \t]*also[ \t]+(\S[^\r\n]*)")
-# What `echo "also NEW" >> file` makes of a file that has no line end.
+# This results from `echo "also NEW" >> file` if the file has no line end.
 APPENDED: Final = re.compile(r"\Salso[ \t]+\S+$|^\S+[ \t]+also[ \t]+\S+$")
 # Base64 in lines of 60 to 76 characters. A line of 64 hex digits is a password of its own.
 WRAPPED: Final = re.compile(r"(?![0-9a-f]{64}\n)([\w+/-]{60,76}\n)+[\w+/=-]{1,76}")

@@ -34,7 +34,7 @@ LOGGING_METHODS: Final = frozenset(
         "log_info", "log_warn", "warn", "warning",
     }
 )  # fmt: skip
-# What an expression stands for: the program's function or class, or the name of a library's.
+# An expression stands for the program's function or class, or the name of a library's.
 type Meaning = Place | str
 
 

@@ -217,7 +217,7 @@ def _mistakes_of_call(reached: Reached, module: SourceModule, call: ast.Call) ->
 
 
 def _mistake_of(function: str, argument_count: int) -> Mistake | None:
-    """What is wrong with calling a library's function, if anything."""
+    """Return the mistake in calling a library's function, if there is one."""
     module, _, name = function.rpartition(".")
     if function in WITHOUT_ARGUMENT:
         mistake, count_max = WITHOUT_ARGUMENT[function]

@@ -115,7 +115,7 @@ class Flow:
         return uses
 
     def _reads_of(self, module: SourceModule, target: ast.AST) -> list[Place] | None:
-        """Where the object is read that `target` changes, such as a dict of statistics.
+        """Find the reads of the object that `target` changes, such as a dict of statistics.
 
         Returns None unless that object is surely the program's own, and no part of the data.
         """

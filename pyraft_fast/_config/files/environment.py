@@ -74,7 +74,7 @@ GUESSES: Final = {
 
 @dataclass
 class Variables:
-    """What the environment says. `sources` has the variable of each of the `values`."""
+    """The settings in the environment. `sources` has the variable of each of the `values`."""
 
     values: dict[str, Any] = field(default_factory=dict)
     sources: dict[str, str] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""What levels below 12 do about the mistakes of write handlers, such as unstorable values.
+"""Deals with the mistakes of write handlers below level 12, such as unstorable values.
 
 Assigning a value that a snapshot could not restore fails immediately. If a handler puts such a
 value into a list or dict that is already stored, we find out only after the handler has ended.

@@ -23,7 +23,7 @@ ROWS_MAX: Final = 2048  # of `Testimony.totals`; a note has room for 3,000
 
 
 class Testimony(NamedTuple):
-    """What a node has computed, and who may have relied on that."""
+    """A node's results, and the members that may have relied on them."""
 
     index: Unsigned  # type: ignore[assignment]  # the last applied entry
     due: Unsigned  # the newest entry that needs a confirmation

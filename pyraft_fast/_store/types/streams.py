@@ -143,7 +143,7 @@ class ConsumerGroup:
 
 
 class SavedStream:
-    """What the journal keeps of a stream. Its size depends on the groups that commands use."""
+    """The journal's record of a stream. Its size depends on the groups that commands use."""
 
     __slots__ = ("by_name", "groups", "mark", "numbers")
 

@@ -35,7 +35,7 @@ class LocalNode:
             self._port = values.get("tls_port")
 
     def address(self) -> str | None:
-        """Where the node listens, or None if the variables do not say."""
+        """The node's address, or None if the variables do not say."""
         if self._port is None:
             return None
         self._node.use("addr", "the address")
