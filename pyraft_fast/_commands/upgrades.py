@@ -44,6 +44,7 @@ class MachineOffer(NamedTuple):
 
     code: int  # stands for its schema and migration
     is_usable: bool  # it fits the stored state
+    interface: int = 0  # stands for its commands' schemas; release 0.11 sends none
 
 
 type NodeOffers = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
@@ -141,15 +142,12 @@ class MachineVersions:
         """Other differences between the stored state and the program, for the node's log."""
         return []
 
-    def questions(self) -> list[str]:
-        """What the program leaves open about the fields that it removes and adds."""
-        return []
-
     def standing(self) -> dict[str, str]:
-        """Texts for INFO: `migrations` in progress, `migrations_failed`, and three more.
+        """Texts for INFO: `migrations` in progress, `migrations_failed`, and four more.
 
-        This program's own calls are all refused by the `machines_waiting` during a rollout, and by
-        the `machines_refused` for good. The `machines_unclaimed` have data, but no class here.
+        The `machines_waiting` refuse calls of this program that an old node could serve, and the
+        `machines_refused` refuse all for good. Any other `calls_waiting` are refused until a
+        migration ends. The `machines_unclaimed` have data, but no class here.
         """
         return {}
 

@@ -122,20 +122,6 @@ def _changed_ns(path: str) -> int:
         return 0
 
 
-def remember(name: str, value: str) -> bool:
-    """Keep a value across reloads. Returns whether it replaces a different one."""
-    if not is_under_dev():
-        return False
-    path = Path(f"{os.environ[SOURCES_VARIABLE]}.{name}")
-    try:
-        before = path.read_text() if path.exists() else None
-        if before != value:
-            path.write_text(value)
-    except OSError:
-        return False
-    return before not in (None, value)
-
-
 def is_program_source(path: str) -> bool:
     """Whether this is a Python file that belongs to no library."""
     is_library = path.startswith(LIBRARY_FOLDERS) or not INSTALLED.isdisjoint(path.split(os.sep))

@@ -189,5 +189,6 @@ QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not 
 JOURNAL: Final = 12
 # A handler fails for a likely mistake, such as an assignment that silently removes a deadline.
 REFUSED_MISTAKES: Final = 12
+CATALOG_HISTORY: Final = 12  # the catalog has the migrations that have run, and all commands
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string
 INNER_BOOLEANS: Final = 12  # True inside a list or dict is encoded as a boolean, and not as OK

@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
+from pyraft_fast._base.serialization import unpackb
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._tools.data.connection_flags import (
@@ -27,16 +28,16 @@ from pyraft_fast.client._threads import Client
 DESCRIPTION: Final = """\
 Show the versions that a running cluster has and those that its nodes could run. With --program,
 try that program on a backup, and print its plan: what becomes of each field, with examples from the
-data, and of each command. The cluster's data are not changed.
+data, and of each command, and what the release costs. The cluster's data stay unchanged.
 """
 EPILOG: Final = """\
   pyraft-fast versions 10.0.0.1:5010
   pyraft-fast versions 10.0.0.1:5010 --program shop.py
   pyraft-fast versions 10.0.0.1:5010 --program app:node
 
-exit status: 0 nothing is in the way; 1 the program would be refused, a write handler would be
-unavailable during the rollout, the plan has a change that the program does not account for, or the
-cluster did not answer; 2 invalid flags, or a program that does not start.
+exit status: 0 nothing is in the way; 1 the program would be refused or cannot read a value, a write
+handler would be unavailable during the rollout, or the cluster did not answer; 2 invalid flags, or
+a program that does not start.
 """
 
 
@@ -52,8 +53,14 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             if args.program is not None:
                 write_file(path, fetch(client, progress))
         if args.program is not None:
-            with ReplayProgram(args.program, None) as program:
+            with ReplayProgram(args.program, None) as program, ProgressLine(sys.stderr) as progress:
                 program.ask("forecast", path, report)
+                shown = ""
+                for work, done, total in map(unpackb, program.blocks()):
+                    if work.partition(":")[0] != shown:  # or the line might skip a long stage
+                        progress.clear()
+                    shown = work.partition(":")[0]
+                    progress.show(work, done, total)
                 report["program"] = program.value()
     report.pop("definitions", None)  # These checksums mean nothing to a reader.
     lines = [json.dumps(report, indent=2)] if args.json else _lines(report, args.program)
@@ -100,6 +107,7 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         forecast = report["program"]
         yield f"with {program}:"
         yield from (f"  {line}" for line in forecast["changes"])
+        yield from (f"  COST: {line}" for line in forecast["costs"])
         yield from (f"  WARNING: {line}" for line in forecast["warnings"])
         yield from (f"  REFUSED: {line}" for line in forecast["refused"])
         if not (forecast["changes"] or forecast["warnings"] or forecast["refused"]):

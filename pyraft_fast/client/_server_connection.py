@@ -84,6 +84,9 @@ class ServerConnection:
             size = self._socket.recv_into(self._parser.get_buffer())
             if not size:
                 raise ConnectionResetError("the node closed the connection")
+            if self._may_need_tls and bytes(self._parser.get_buffer()[:size][:5]) == b"HTTP/":
+                self._may_need_tls = False
+                raise ConnectionResetError("this is an HTTP port; use the node's own, from -a")
             self._parser.buffer_updated(size)
             try:
                 replies += self._parser.take()

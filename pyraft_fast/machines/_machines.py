@@ -49,7 +49,6 @@ from pyraft_fast.machines._versions.admission import admit_other, other_mismatch
 from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.plan import conflict_of
 from pyraft_fast.machines._versions.registry import Registry
 
 
@@ -94,8 +93,7 @@ class Machines:
             node.store, rules_of, self._earlier_levels.enter, in_direct_read, cluster
         )
         self.feed = Feed(self._transaction)
-        # Readers of changes must be told when all data are replaced, as by a snapshot.
-        node.store.changes.on_replaced = self.feed.replaced
+        node.store.changes.on_replaced = self._replaced
         self._executor = MachineExecutor(self._transaction, self._find_view, lambda: self.versions)
         self.versions: Registry = Registry(self._transaction, self._executor, self._earlier_levels)
         # For each store's name: its machine's lineage, and the view of each version.
@@ -104,6 +102,12 @@ class Machines:
         self._known: dict[type[Machine], Machine] = {}
         self.methods: dict[str, Method] = {}  # the commands of the newest classes
         self.pinned_names: dict[str, str] = {}  # such as "orders.add@2" for "orders.add"
+
+    def _replaced(self) -> None:
+        """Tell the readers of changes that all data are new, and forget which were inspected."""
+        self.feed.replaced()
+        for lineage in self.versions.lineages.values():
+            lineage.evidence.clear()
 
     def __contains__(self, kind: type[Machine]) -> bool:
         return kind in self._known
@@ -148,11 +152,7 @@ class Machines:
             make_machine(shape, self._transaction, find_other, self._random, self._is_drill)
             for shape in shapes
         ]
-        # A new machine may get its data from the `migrate` of another, and would seem empty until
-        # then. `awaited_by` names that other machine, so that the lineage can refuse early calls.
-        lineage = Lineage(
-            self._transaction, machines, self.versions.awaited_by, conflict_of, self._earlier_levels
-        )
+        lineage = Lineage(self._transaction, machines, self.versions, self._earlier_levels)
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         self._add_stores(lineage)

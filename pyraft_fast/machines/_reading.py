@@ -52,12 +52,7 @@ def waiting_read(
 
 
 def _is_newest_usable(lineage: Lineage) -> bool:
-    newest = lineage.newest.version
-    # `conflict` says why this program could not use the stored state when it last examined it. If
-    # the machine has no state now, nothing can be misread. `version`, the stored version, is then
-    # 0, while `active` is the newest.
-    has_conflict = lineage.conflict and lineage.version >= newest
-    return lineage.active == newest and not has_conflict
+    return lineage.active == lineage.newest.version and not lineage.is_refused
 
 
 def _unusable(lineage: Lineage) -> TryAgain:

@@ -153,7 +153,7 @@ def test_an_operator_sees_what_would_happen_and_can_go_back(tmp_path: Path) -> N
         assert "seats: version 1, 2,500 items\n  node 1 can run 1\n" in text
         first_step, second_step = " ".join(text.split()).split("seats: version 2 -> 3")
         assert "seats moved to places" in first_step and "fill() removed" in first_step
-        assert "WARNING: seats is read-only while `migrate` runs" in second_step
+        assert "COST: seats is read-only while `migrate` runs" in second_step
         code, text = command("versions", node.addr, "--program", *program(tmp_path, Renamed))
         assert code == 1
         assert re.search(r"REFUSED: .*seats\[\].owner is stored, but no longer declared", text)

@@ -88,6 +88,7 @@ _RAFT_LINES: Final = {
     "migrations": "migrations",
     "migrations_failed": "migrations_failed",
     "machines_waiting": "machines_waiting",
+    "calls_waiting": "calls_waiting",
     "machines_refused": "machines_refused",
     "machines_unclaimed": "machines_unclaimed",
     "machines_stranded": "machines_stranded",

@@ -3,8 +3,10 @@
 from pyraft_fast._legacy import rules
 from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.release import Release
 
 
@@ -26,12 +28,12 @@ class EarlierLineage(Lineage):
         versions = [meaning.version for meaning in agreed if isinstance(meaning, HandlerVersion)]
         return max([version, *versions]) or self.newest.version
 
-    def losses(self, release: Release, field: str) -> list[str]:
+    def losses(self, release: Release, field: str, entry: CatalogEntry) -> list[Loss]:
         """Nodes trust a stated version, and would run a grown class next to the old one."""
-        if not release.shape.kind.machine_version or field not in self.entry.schema:
-            return super().losses(release, field)
-        matters = self.holds(field, self.entry.schema) or field in release.schema
-        return field_losses(release, field, self.entry, may_grow=False) if matters else []
+        if not release.shape.kind.machine_version or field not in entry.schema:
+            return super().losses(release, field, entry)
+        matters = self.holds(field, entry.schema) or field in release.schema
+        return field_losses(release, field, entry, may_grow=False) if matters else []
 
     def start_views(self) -> None:
         (super().start_views if self._has_catalog else self.stop_views)()

@@ -9,9 +9,8 @@ from pyraft_fast.machines._state.migrate_signals import TooManyItems
 from pyraft_fast.machines._versions import call_verdicts, field_verdicts
 from pyraft_fast.machines._versions.converters import converted, like_a_command
 from pyraft_fast.machines._versions.migrate_write import reporting_errors, swap_renamed
-from pyraft_fast.machines._versions.plan import reasons_in
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Severity
+from pyraft_fast.machines._versions.verdicts import Severity, reasons_in
 
 
 def replay_switch(transition: Transition, items_max: int) -> None:

@@ -40,6 +40,7 @@ class Mirror:
         store = self._store
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()  # its indexes, which describe the old data
+            lineage.evidence.clear()
             lineage.transaction.end()  # we may have been forked in the middle of a command
 
         # If the node has run in this process before, these callbacks belong to its stopped serving

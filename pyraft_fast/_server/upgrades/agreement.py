@@ -79,6 +79,7 @@ class _Class(Struct, array_like=True):
     version: int
     code: int  # a checksum of its schema and its migration
     is_usable: bool  # it fits the stored state
+    interface: int = 0  # a checksum of its commands' schemas
 
 
 class _Body(Struct, array_like=True):
@@ -159,7 +160,7 @@ def decode(note: bytes) -> Program | None:
         for name, offer in body.offers.items()
     }
     machines = {
-        name: {offer.version: MachineOffer(offer.code, offer.is_usable) for offer in known}
+        name: {one.version: MachineOffer(one.code, one.is_usable, one.interface) for one in known}
         for name, known in body.machines.items()
     }
     memory = MemoryStatus(body.is_full, body.permille)

@@ -219,9 +219,6 @@ class Announcer:
             return
         for conflict in self.machines.conflicts():
             self.warn(f"{conflict}. Its commands are refused")
-        # These ask whether removed and added fields are really renames.
-        for question in self.machines.questions():
-            self.warn(question)
 
     def warn(self, text: str) -> None:
         """Log a warning, once for each text."""

@@ -173,6 +173,8 @@ def _warnings(info: Mapping[str, Any], health: Health) -> list[str]:
         found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
     if info.get("machines_waiting"):
         found.append(f"{info['machines_waiting']}.")
+    if info.get("calls_waiting"):
+        found.append(f"Refused until a migration ends: {info['calls_waiting']}.")
     if info["ids_claimed"]:
         found.append(f"Two nodes claim one id: {info['ids_claimed']}.")
     for kind in ("failing", "held"):

@@ -52,6 +52,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_commands_isolated": "these commands have crashed or hung, and are tested before they run",
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",
+    "raft_calls_waiting": "these calls are refused until a migration ends",
     "raft_other_clusters": "despite -e, these nodes are separate clusters; the log says what to do",
     "raft_ids_claimed": "two nodes claim one id; stop the copy, and see the refused node's log",
     "raft_files_refused": "a node cannot reload these files; its log says why",

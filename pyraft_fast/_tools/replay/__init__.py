@@ -36,6 +36,7 @@ In the child:
     outcome_check   compares each entry's effect with the digest that the node recorded
     forecast        migrates a backup, and lists what would change
     machine_plan    words the verdicts on one class, with the values that `survey` finds
+    progress        tells the tool how far those are
 
 In both:
     history         reads a node's snapshots and log

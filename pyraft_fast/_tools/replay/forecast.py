@@ -10,9 +10,8 @@ the new program *offers*. For machines, we show the plan of each class that take
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import chain
 from typing import Any, Final, NamedTuple, cast
 
 from pyraft_fast._commands.upgrades import raise_old_level
@@ -22,14 +21,15 @@ from pyraft_fast._server.upgrades.programs import Definitions
 from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.machine_plan import MachinePlan
+from pyraft_fast._tools.replay.progress import Progress, counted, ignored
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
-from pyraft_fast.machines._versions.plan import Plan, possible_renames, reasons_in
+from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.registry import Registry
 from pyraft_fast.machines._versions.schema import OPTIONAL
-from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict
+from pyraft_fast.machines._versions.verdicts import Severity, reasons_in
 
 DEFINITIONS_SHOWN: Final = 10
 
@@ -66,16 +66,15 @@ def forecast(
     machines: Registry,
     offers: Offers,
     rollout: HandlerRollout | None = None,
-    retired: Collection[str] = (),
+    progress: Progress = ignored,
 ) -> dict[str, list[Any]]:
-    """Return the "plan" as data, and lines for the operator: "changes", "warnings" and "refused".
+    """Return the "plan" as data, and the lines "changes", "costs", "warnings" and "refused".
 
     `store` holds the backup, and is migrated in place. `machines` has the new program's lineages.
     `offers` has that program's versions of each write command, with the preferred one first.
-    `retired` names the stored machines that the running release lacks too.
     """
     changes, warnings, refused = _handlers(store, machines, offers, rollout or HandlerRollout())
-    found = machine_forecast(store, machines, retired)
+    found = machine_forecast(store, machines, progress)
     return found | {
         "changes": changes + found["changes"],
         "warnings": warnings + found["warnings"],
@@ -84,41 +83,34 @@ def forecast(
 
 
 def machine_forecast(
-    store: Store, machines: Registry, retired: Collection[str] = ()
+    store: Store, machines: Registry, progress: Progress = ignored
 ) -> dict[str, list[Any]]:
     """The part of `forecast` that concerns machines."""
     raise_old_level(store)
-    changes = []
-    program: dict[str, list[Verdict]] = {}
-    for name in machines.unclaimed():
-        changes.append(f"{name} is not in this program; its data stay")
-        program[name] = [Verdict("", Fate.STILL_UNREAD if name in retired else Fate.UNREAD)]
-
-    rehearsal = Rehearsal(store, machines)
+    changes = [f"{name} is not in this program; its data stay" for name in machines.unclaimed()]
+    rehearsal = Rehearsal(store, machines, progress)
     rehearsal.run()
-    for plan in rehearsal.plans:
-        changes += plan.lines()
-        program.setdefault(plan.machine, []).extend(plan.verdicts)
-
-    verdicts = [*chain(*program.values()), *possible_renames(program)]
-    warnings = [*reasons_in(verdicts, Severity.NOTE, Severity.WARNING), *rehearsal.warnings]
-    # A failure's message has more exact advice than a verdict that is only unaccounted for.
-    refused = rehearsal.failures or reasons_in(verdicts, Severity.UNACCOUNTED)
+    changes += [line for plan in rehearsal.plans for line in plan.lines()]
+    verdicts = [verdict for plan in rehearsal.plans for verdict in plan.verdicts]
+    warnings = [*reasons_in(verdicts, Severity.NOTE), *rehearsal.warnings]
     return {
         "plan": [plan.as_data() for plan in rehearsal.plans],
         "changes": changes,
+        "costs": [*(cost for plan in rehearsal.plans for cost in plan.costs), *rehearsal.costs],
         "warnings": [*dict.fromkeys(warnings)],
-        "refused": [*refused, *machines.misfit_timers()],
+        "refused": [*dict.fromkeys(rehearsal.failures), *machines.misfit_timers()],
     }
 
 
 class Rehearsal:
     """Applies the steps that a leader would log, and keeps the plan of each class on the way."""
 
-    def __init__(self, store: Store, machines: Registry) -> None:
+    def __init__(self, store: Store, machines: Registry, progress: Progress) -> None:
         self._store = store
+        self._progress = progress
         self._machines = machines
         self.plans: list[MachinePlan] = []
+        self.costs: list[str] = []
         self.warnings: list[str] = []
         self.failures: list[str] = []
         self._unfinished: dict[str, MachinePlan] = {}  # the latest of each machine
@@ -142,7 +134,8 @@ class Rehearsal:
                 if lineage.next:
                     self._begin(Plan(lineage, lineage.next))
             else:
-                self.warnings += [*unfilled, *_duplicates(lineage), *_unreadable(lineage)]
+                self.warnings += [*unfilled, *_duplicates(lineage)]
+                self.failures += _unreadable(lineage, self._progress)
         for plan in self._unfinished.values():
             plan.finish(self._has_migrated)
 
@@ -151,20 +144,24 @@ class Rehearsal:
         name = plan.transition.lineage.name
         if name in self._unfinished:
             self._unfinished[name].finish(self._has_migrated)
-        self._unfinished[name] = MachinePlan(plan)
+        self._unfinished[name] = MachinePlan(plan, self._progress)
         self.plans.append(self._unfinished[name])
 
     def _migrate(self, lineage: Lineage) -> None:
         """Bring one machine to its newest class. Raises CommandError if a cluster would refuse."""
-        is_filling = False
+        is_filling, sent_count = False, 0
+        self._progress(f"rehearsing {lineage.name}", 0, 0)
         for words in self._machines.local_entries(lineage):
             action = words[3]  # the words are [command, machine, serial number, action, ...]
+            if action in ("load", "fill"):  # their last word has three entries for each item
+                sent_count += len(words[-1]) // 3
+                self._progress(f"rewriting {lineage.name}: {sent_count:,} items", 0, 0)
             if action in ("switched", "replace"):  # either puts the next version into effect
                 plan = cast(Migration, lineage.migration).plan
                 self._begin(plan)
                 self._has_migrated |= plan.transition.runs_migrate
                 if lineage.entry.is_frozen:
-                    self.warnings.append(f"{lineage.name} is read-only while `migrate` runs")
+                    self.costs.append(f"{lineage.name} is read-only while `migrate` runs")
             elif action == "fill" and not (is_filling or lineage.next):
                 is_filling = True  # ask only once, since the answer may take a pass over all items
                 # A generated default, such as a random id, would differ in every read until it is
@@ -192,8 +189,8 @@ def _unfilled(lineage: Lineage) -> Iterator[str]:
             )
 
 
-def _unreadable(lineage: Lineage) -> Iterator[str]:
-    """Decode the stored values with the new classes, and warn of each field in which some fail.
+def _unreadable(lineage: Lineage, progress: Progress) -> Iterator[str]:
+    """Decode the stored values with the new classes, and name each field in which some fail.
 
     Comparing schemas does not find everything. For example, if a key's dataclass gets a field with
     `compare=False`, two stored keys may become equal.
@@ -204,7 +201,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
         # and any other field under its own name. `raw` returns a value without decoding it.
         view, problems = release.view_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
-        for name in names:
+        for name in counted(names, f"reading {field}", progress):
             try:
                 if (stored := view.committed_value(name)) is not None:
                     value = form.fetch(stored, notes := noting())

@@ -7,15 +7,21 @@ seats: version 1 -> 2
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.serialization import unpackb
-from pyraft_fast._tools.replay.survey import FieldData, Tally, survey
+from pyraft_fast._output.progress import size_of as size_text
+from pyraft_fast._tools.replay.progress import Progress
+from pyraft_fast._tools.replay.survey import Tally, survey
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.schema import TABLE, field_of_path, record_fields
+from pyraft_fast.machines._versions.stored_paths import FieldData
+from pyraft_fast.machines._versions.stores import size_of
 from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict
+
+ITEM_BYTES: Final = 130  # that an item takes in a spare store, beside its key and its value
 
 
 class Row(NamedTuple):
@@ -29,11 +35,13 @@ class Row(NamedTuple):
 class MachinePlan:
     """Make this before a class takes over the copy of the data, and `finish` it afterwards."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, progress: Progress) -> None:
+        self._progress = progress
         self._plan = plan
         self._transition = transition = plan.transition
         self.machine = transition.lineage.name
         self.rows: list[Row] = []
+        self.costs: list[str] = []
         self._old_stores = self._stores()
 
     def _public_paths(self, field: str) -> set[str]:
@@ -73,11 +81,49 @@ class MachinePlan:
             tallies |= found
             if field in verdicts and verdicts[field].fate in (Fate.CONVERTED, Fate.MIGRATED):
                 verdicts |= self._rewritten_paths(field, verdicts, found)
+        verdicts |= _unset_beside_removed(verdicts, tallies)
+        self.costs = [*self._refused_calls(), *self._rewrites(stores)]
         self.rows = [
             self._row(verdicts[path], tallies.get(path, Tally()), has_migrated)
             for path in sorted(verdicts, key=lambda path: (path.endswith("()"), path))
         ]
         self._old_stores = {}
+
+    def _refused_calls(self) -> Iterator[str]:
+        """Say which commands a migration refuses, and from when."""
+        transition, version = self._transition, self._transition.old_version
+        fates = {verdict.path: verdict.fate for verdict in self._plan.verdicts}
+        own = [f"{name}()" for name in transition.release.public_commands]
+        early = [path for path in own if fates[path] in (Fate.CHANGED, Fate.NEW)]
+        late = [path for path in own if fates[path] is Fate.CHANGED]
+        late += [path for path in fates if fates[path] is Fate.REMOVED and path.endswith("()")]
+        if transition.is_migration and early:
+            yield (
+                f"{self.machine}: from the first upgraded node until the switch, the new release's "
+                f"calls of {', '.join(early)} get TRYAGAIN"
+            )
+        if transition.is_migration and late:
+            yield (
+                f"{self.machine}: from the switch on, version {version}'s calls of "
+                f"{', '.join(late)} are refused"
+            )
+
+    def _rewrites(self, stores: Mapping[Any, Mapping[str, Any]]) -> Iterator[str]:
+        """Say how many items of each dict are stored anew, and what memory that takes."""
+        transition = self._transition
+        for field in transition.release.tables if transition.old_version else ():
+            name = transition.store_name(field)
+            old, new = self._old_stores.get(name, {}), stores.get(name, {})
+            is_converted = field in transition.converters
+            written = [key for key in new if is_converted or old.get(key) != new[key]]
+            if not written:
+                continue
+            text = f"{name}: {_items(len(written))} to rewrite"
+            if transition.is_migration and (is_converted or transition.runs_migrate):
+                size_bytes = sum(ITEM_BYTES + len(key) + size_of(new[key]) for key in written)
+                yield f"{text}, with about {size_text(size_bytes)} more memory on every node"
+            else:
+                yield f"{text} in the background"
 
     def _changed_fields(self, stores: Mapping[Any, Mapping[str, Any]]) -> set[str]:
         """The declared fields whose stored values differ from those at the start."""
@@ -116,7 +162,7 @@ class MachinePlan:
         if new_default is not None:
             values = FieldData(new_type, {field: new_default}).values_of(field, field)
             defaults[field] = values[field][0]
-        return survey(field, old, new, defaults, self._public_paths(field))
+        return survey(field, old, new, defaults, self._public_paths(field), self._progress)
 
     def _rewritten_paths(
         self, field: str, verdicts: Mapping[str, Verdict], tallies: Mapping[str, Tally]
@@ -141,7 +187,7 @@ class MachinePlan:
         if fate is Fate.NEW and tally.before:
             return self._occupied(verdict, tally)
         if fate is Fate.NEW and has_migrated and tally.is_filled:
-            verdict = verdict._replace(fate=Fate.MIGRATED, declaration="")
+            verdict = verdict._replace(fate=Fate.MIGRATED)
         elif fate is Fate.NEW:
             return Row(verdict, 0, f"starts as {tally.new_example}" if tally.after else "")
 
@@ -151,10 +197,12 @@ class MachinePlan:
                 "misspelled, or deleted already"
             )
             return Row(verdict._replace(severity=Severity.NOTE, reasons=[reason]))
-        if fate is Fate.CHANGED:
-            return Row(verdict, 0, f"callers of version {self._transition.old_version} are refused")
         if fate is Fate.KEPT:
             return Row(verdict)
+        if fate is Fate.EMPTY:
+            return Row(verdict, tally.unset, f"{_items(tally.unset)}, all null")
+        if fate is Fate.OLD_DEFAULT:
+            return Row(verdict, tally.after, f"stays {tally.new_example}")
         if verdict.reasons and verdict.severity is Severity.NONE:
             return Row(verdict, tally.before, ", ".join(verdict.reasons))
         if verdict.fate in (Fate.CONVERTED, Fate.MIGRATED):
@@ -218,6 +266,20 @@ class MachinePlan:
                 if verdict.path
             },
         }
+
+
+def _unset_beside_removed(
+    verdicts: Mapping[str, Verdict], tallies: Mapping[str, Tally]
+) -> dict[str, Verdict]:
+    """Point out the fields that may be meant to replace a removed one, and were never filled."""
+    gone = (Fate.DELETED, Fate.UNREAD)
+    records = {path.rpartition(".")[0] for path in verdicts if verdicts[path].fate in gone}
+    return {
+        path: Verdict(path, Fate.EMPTY)
+        for path, tally in tallies.items()
+        if "." in path and path.rpartition(".")[0] in records and 0 < tally.unset == tally.after
+        if path in verdicts and verdicts[path].fate is Fate.KEPT
+    }
 
 
 def _counted(verdict: Verdict, count: int, example: str) -> Row:

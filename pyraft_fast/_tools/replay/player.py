@@ -221,18 +221,25 @@ class Player(Engine):
         self._send([trace.seen, trace.writers()])
 
     def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
-        """Load a backup, and send the `forecast` for it. `report` is the reply to RAFT.VERSIONS."""
+        """Load a backup, and send the `forecast` for it, after blocks that say how far it is.
+
+        `report` is the reply to RAFT.VERSIONS.
+        """
+
+        def progress(*fields: object) -> None:
+            self._send(fields)
+
         host = self._host
+        progress("loading the backup", 0, 0)
         for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
 
         functions = Functions(host.worker_map)
         offers = functions.scan()
         rollout = HandlerRollout.of(report, functions.definitions)
-        retired = [
-            name for name, one in report["machines"].items() if not any(one["nodes"].values())
-        ]
-        self._send(forecast(host.store, host.machines.versions, offers, rollout, retired))
+        found = forecast(host.store, host.machines.versions, offers, rollout, progress)
+        self.pipe.send_bytes(END)
+        self._send(found)
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""

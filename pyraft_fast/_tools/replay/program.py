@@ -230,7 +230,17 @@ def _run_program(words: list[str], identity: list[str]) -> list[object]:
         return [*runpy.run_path(name, run_name="__main__").values()]
     if is_module:
         return _run_module(name)
-    return [pkgutil.resolve_name(name)]
+    found = pkgutil.resolve_name(name)
+    if not isinstance(found, node.RaftNode):
+        module = name.partition(":")[0]
+        nodes = [
+            key for key, one in vars(sys.modules[module]).items() if isinstance(one, node.RaftNode)
+        ]
+        meant = f"{module}:{nodes[0] if nodes else 'node'}"
+        raise SystemExit(
+            f"{name} is a {type(found).__name__}; name the node instead, as in {meant}"
+        )
+    return [found]
 
 
 def _run_child(words: list[str], identity: list[str], output: str) -> NoReturn:

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Any
 
+from msgspec import UNSET
+
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.compatibility import (
@@ -23,6 +25,7 @@ from pyraft_fast.machines._classes.mistakes import check_synchronous
 from pyraft_fast.machines._classes.type_hints import hint_with_stored, hints_of
 from pyraft_fast.machines._values.arguments import intake_of, reading
 from pyraft_fast.machines._values.hints import bind
+from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -81,7 +84,6 @@ def describe_command(
         answer=answer,
         signature=reader.caller_signature(),
         since=since,
-        has_own_since=command.since is not None,
         keywords=reader.keyword_only_names(),
         is_internal=command.is_internal,
         skipped=skipped_by_inheritance(machine_class, attribute, methods_of),
@@ -133,6 +135,9 @@ class _SignatureReader:
         where = f"{self._name}: {name}"
         hint = self._bare[name]
         annotated = self._bound(self._annotated[name])
+        unmarked, stored = split(annotated)
+        if stored is not None and stored.missing is UNSET:  # the builder refuses `missing`
+            annotated = unmarked
         # The form also keeps `hint` as it is written, with its type variables, as its `declared`.
         form = ValueType(
             self._bound(hint), where, hint, annotated, is_argument=True, scope=self._scope
@@ -143,6 +148,7 @@ class _SignatureReader:
             intake=intake_of(form, where),
             read=reading(form, where),
             is_needed=declared.default is declared.empty,
+            former_name=None if stored is None else stored.name,
         )
 
     def answer_value_type(self) -> ValueType:

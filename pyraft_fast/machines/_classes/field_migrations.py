@@ -2,19 +2,16 @@
 
 A converter must run once. If one that turns euros into cents ran again in the next version, prices
 would be a hundred times too high. So we leave out the converters that a class inherits from its
-earlier versions, and warn about those that it seems to have copied from them.
+earlier versions. The plan of a migration refuses those that it has copied from them.
 """
 
 import inspect
-from annotationlib import Format, get_annotations
 from collections import ChainMap
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from types import FunctionType
 from typing import Any, NamedTuple
 
-from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.converts import Converter
@@ -22,8 +19,6 @@ from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.type_hints import hint_with_stored, hints_of
 from pyraft_fast.machines._values.models import is_record
 from pyraft_fast.machines._values.value_type import ValueType
-
-logger = get_logger(__name__)
 
 
 class FieldMigration(NamedTuple):
@@ -121,47 +116,3 @@ def _converters(machine_class: type[Machine]) -> Iterator[tuple[str, Converter]]
             # another decorator is still in that set, since its `__set_name__` was not called.
             Converter.unclaimed.discard(member)
             yield name, member
-
-
-def warn_of_repeated_steps(machine_class: type[Machine], fields: Collection[str]) -> None:
-    """Warn about each converter, `migrate` or entry of `drops` that an earlier version has too."""
-    for step, advice in _repeated_steps(machine_class, fields):
-        logger.warning(
-            "%s is also in the version before, so it changes the data a second time. If you have "
-            "only copied it, delete it before you deploy; otherwise %s",
-            step,
-            advice,
-        )
-
-
-def _repeated_steps(
-    machine_class: type[Machine], fields: Collection[str]
-) -> Iterator[tuple[str, str]]:
-    """The steps of a migration that the version before has too, and how to keep each on purpose.
-
-    A new version often starts as a copy of the last one's file, with its migration still in it.
-    """
-
-    def identity(converter: Converter) -> tuple[Any, ...]:
-        function = converter.function
-        return (
-            converter.field,
-            function.__name__,
-            fingerprint(function),
-            get_annotations(function, format=Format.STRING),
-        )
-
-    # Version 1 has no migration that could have been copied.
-    for earlier in (
-        cls for cls in machine_class.machine_earlier if getattr(cls, "machine_version", 0) > 1
-    ):
-        before = [identity(converter) for _, converter in _converters(earlier)]
-        for name, converter in _converters(machine_class):
-            if identity(converter) in before:
-                yield f"{machine_class.__name__}.{name}", "rename it"
-        code = fingerprint(machine_class.migrate) if "migrate" in vars(machine_class) else 0
-        if code and code == fingerprint(earlier.migrate):
-            yield f"{machine_class.__name__}.migrate", "let it act only `if version == ...`"
-        # Dropping a name again does harm only if it is still a field, and so may have new data.
-        for name in sorted({*machine_class.machine_drops} & {*earlier.machine_drops} & {*fields}):
-            yield f"drops=[{name!r}] of {machine_class.__name__}", "clear that field in `migrate`"

@@ -25,6 +25,7 @@ class Parameter(NamedTuple):
     read: Callable[..., Any]  # turns a word into its value
     is_needed: bool  # it has no default
     intake: ArgumentIntake | None  # validates and completes arguments, if the type needs that
+    former_name: str | None  # from its `Stored(name=...)`
 
     def parse_python(self, word: Any) -> Any:
         """Parse and validate an argument that comes from Python, and not from a Redis client."""
@@ -46,7 +47,6 @@ class Method(NamedTuple):
     answer: ValueType
     signature: inspect.Signature
     since: int  # the first version of the machine in which it has this meaning
-    has_own_since: bool  # its decorator states that version, which is thus no default
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool  # only the node's own program may call it
     skipped: tuple[range, ...]  # versions that it does not serve, in spite of `since`

@@ -15,11 +15,7 @@ from typing import Any, ClassVar, Final, NamedTuple, get_origin, get_type_hints
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast.machines._classes.commands import describe_command, describe_commands
-from pyraft_fast.machines._classes.field_migrations import (
-    FieldMigration,
-    field_migrations,
-    warn_of_repeated_steps,
-)
+from pyraft_fast.machines._classes.field_migrations import FieldMigration, field_migrations
 from pyraft_fast.machines._classes.machine import Machine, check_class, check_names
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.mistakes import (
@@ -185,7 +181,6 @@ def _inspect(machine_class: type[Machine]) -> Shape:
     # A record's dropped field is deleted by the record's form, and a whole field by the migration.
     drops = [path for path in machine_class.machine_drops if not state.drop_record_field(path)]
     migrations = field_migrations(machine_class, state.stored_names, drops)
-    warn_of_repeated_steps(machine_class, state.stored_names.values())
 
     taken_names = {*hints, *base_hints, *state.stored_names.values(), "_shape"}
     implicit = implicit_fields(machine_class, taken_names)

@@ -61,6 +61,8 @@ class MachineRules:
         self.keeps_unknown = level >= rules.KEPT_UNKNOWN
         # A page's cursor names no item that `where` has rejected. Earlier releases cannot read it.
         self.has_bookmarks = level >= rules.BOOKMARKS
+        # A catalog entry has a history. Earlier releases would drop it when they apply a step.
+        self.records_history = level >= rules.CATALOG_HISTORY
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -20,7 +20,8 @@ class Stored:
         channel: Annotated[str, Stored(missing="mail")]     # values without it get this
         pet: Annotated[Dog, Stored(name="Hound")] | Cat     # the class was called `Hound`
 
-    It applies to the fields of records and of machines, and to the classes in a union.
+    It applies to the fields of records and of machines, and to the classes in a union. On a
+    command's parameter, `name` says that a renamed parameter still means the same.
 
     A field's own name in `name` declares that the field is new, and is not a removed one renamed.
     Unlike a default, `missing` does not apply in a record's constructor, so the field can stay

@@ -34,13 +34,21 @@ Size decides only how the result travels, since a node must not pause for long:
     a large `migrate`    runs in a child process, and its result goes ahead in pages (`export`).
                          It may have read anything, so the machine takes no writes meanwhile
 
+Three rules for every release
+-----------------------------
+1. The catalog records which migrations have run, so that none runs twice or never (`history`).
+2. All that is stored or sent has a schema, and one comparison (`evolution`, `command_schemas`).
+3. A stored value that would be unreadable or read differently fails the release, whatever that
+   declares (`evidence`).
+
 The other modules
 -----------------
     describing a class     release, class_chain, description, schema, labels, call_types
-    comparing types        compatibility, evolution, strict_comparison, alignment, carry_over
-    judging a release      plan, transition, verdicts, and the three modules `*_verdicts`
+    comparing types        compatibility, losses, strict_comparison, alignment, carry_over
+    judging a release      plan, transition, verdicts, the modules `*_verdicts`, stored_paths
     on every node          registry, lineage, view_setup, admission, steps, timer_reads
-    the leader's jobs      driver, recording, completion_jobs, migration_job, rendezvous
+    the leader's jobs      driver, recording, history_recording, completion_jobs, migration_job,
+                           rendezvous
     computing new values   migration, migrate_write, converters, completion
     messages               annotation_advice, problems, status
 
@@ -50,6 +58,6 @@ wait, and commands run meanwhile.
 
 The class *in charge* is the one whose version the state has. It is *shared* once all nodes have
 announced it, and *recorded* once the catalog describes it. A *rollback* is a return to a class of
-the same version that has been recorded before. A *loss* is a message that says why a class would
-lose or misread stored data.
+the same version that has been recorded before. A *loss* says why a class would lose or misread
+stored data, and a *doubt* why it might.
 """

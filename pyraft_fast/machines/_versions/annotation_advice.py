@@ -11,11 +11,12 @@ from collections.abc import Mapping
 from itertools import count
 from typing import Final
 
+from pyraft_fast.machines._versions.losses import Cause, Loss
 from pyraft_fast.machines._versions.schema import Type
+from pyraft_fast.machines._versions.strict_comparison import undeclared, unstored
 
 # Our suggested annotations come from the schema, which knows no limits or validators.
 KEEP_LIMITS: Final = " (keep any limits and validators in that annotation)"
-RENAMED: Final = "If it was renamed"
 # The alternatives whose names are valid annotations, so that advice can quote them.
 PYTHON_NAMES: Final = {
     "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
@@ -35,7 +36,7 @@ class AnnotationAdvice:
 
     def possible_rename(
         self, old_path: str, new_path: str, new: Type, *, could_hold: bool, is_ambiguous: bool
-    ) -> str:
+    ) -> Loss:
         """Return the loss for a removed field that may live on as the new one.
 
         `could_hold` says that the type `new` fits the old data, and `is_ambiguous` that other pairs
@@ -56,17 +57,15 @@ class AnnotationAdvice:
         is_taken = attribute_path != new_path and attribute_path in self._left_behind
         new_name = self._unused_name(attribute_path) if is_taken else attribute
         as_new = _declaration(attribute, new, f'name="{new_name}"')
-        loss = f"{old_path} is stored, but no longer declared"
-        return f"{loss}. {RENAMED}, {advice}, `{as_new}`{KEEP_LIMITS}"
+        advice = f"If it was renamed, {advice}, `{as_new}`{KEEP_LIMITS}"
+        return undeclared(old_path)._replace(cause=Cause.RENAMED, advice=advice, other=new_path)
 
-    def name_is_taken(self, path: str, new: Type) -> str:
+    def name_is_taken(self, path: str, new: Type, cause: Cause) -> Loss:
         """Return the loss for a new field under whose name lie data of another type."""
         attribute_path = self._with_attribute(path)
         line = _declaration(attribute_path, new, f'name="{self._unused_name(attribute_path)}"')
-        return (
-            f"{path} still holds the {' | '.join(self._left_behind[path])} of a removed field; "
-            f"store the new one apart, with `{line}`{KEEP_LIMITS}"
-        )
+        problem = f"{path} still holds the {' | '.join(self._left_behind[path])} of a removed field"
+        return Loss(cause, path, problem, f"store the new one apart, with `{line}`{KEEP_LIMITS}")
 
     def _with_attribute(self, path: str) -> str:
         """Replace the stored name at the end of a path by the field's name in the program."""
@@ -79,12 +78,11 @@ class AnnotationAdvice:
         return last_name(next(other for other in numbered if other not in self._left_behind))
 
 
-def lacks_default(path: str, new: Type) -> str:
+def lacks_default(path: str, new: Type) -> Loss:
     """Return the loss for a record's new field that has no value for the stored records."""
-    return (
-        f"{path} is declared, but not stored; say what the stored values get, "
-        f"as in `{_declaration(path, new, 'missing=...')}`{KEEP_LIMITS}"
-    )
+    line = _declaration(path, new, "missing=...")
+    advice = f"say what the stored values get, as in `{line}`{KEEP_LIMITS}"
+    return unstored(path)._replace(advice=advice)
 
 
 def declaration_apart(path: str, described: Type) -> str:
@@ -104,7 +102,7 @@ def renamed_class_advice(old: str, new: str, is_only: bool) -> str:
     if not (old_tag and name and kind == new_kind and kind in ("record", "tuple")):
         return ""
     name = name if is_only else "ItsNewName"
-    return f'; if {old_tag} was renamed, declare `Annotated[{name}, Stored(name="{old_tag}")]`'
+    return f'if {old_tag} was renamed, declare `Annotated[{name}, Stored(name="{old_tag}")]`'
 
 
 def _declaration(path: str, described: Type, argument: str) -> str:

@@ -1,71 +1,87 @@
 """The verdicts on calls that were made for the old class: by its callers, and by waiting timers."""
 
 from collections.abc import Iterator, Set
+from typing import Final, cast
 
-from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.timer_reports import commands_in
-from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.compatibility import call_losses, timer_losses
-from pyraft_fast.machines._versions.evolution import Evolution
-from pyraft_fast.machines._versions.schema import describe
+from pyraft_fast.machines._classes.timer_table import TimerTable
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._versions.command_schemas import (
+    answer_losses,
+    argument_losses,
+    count_losses,
+    is_silent,
+)
+from pyraft_fast.machines._versions.compatibility import (
+    call_losses,
+    is_former_command,
+    timer_losses,
+)
+from pyraft_fast.machines._versions.evidence import Check
+from pyraft_fast.machines._versions.history import CommandSchema
+from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict, refused
+from pyraft_fast.machines._versions.verdicts import Fate, Verdict, refused
+
+# The types of arguments that name something, and so have no unit that a migration could change.
+NAMES: Final = {"str", "UUID", "None"}
+
+
+def _old_commands(transition: Transition) -> dict[str, CommandSchema]:
+    """The commands of the class in charge so far. Below level 12, only the program knows them."""
+    if (history := transition.old_entry.history) is not None:
+        return history.commands
+    return transition.lineage.releases.get(
+        transition.old_version, transition.release
+    ).current.commands
 
 
 def compare_commands(transition: Transition) -> Iterator[Verdict]:
-    """Yield a verdict for each command of the new class, and of the stored version's class."""
-    release, machine = transition.release, transition.lineage.name
-    stored = transition.lineage.releases.get(transition.old_version, release).shape.methods
-    for name in stored.keys() - release.shape.methods.keys():
+    """Yield a verdict for each command of the new class, and of the class in charge so far."""
+    stored, methods = _old_commands(transition), transition.release.shape.methods
+    for name in sorted(stored.keys() - methods.keys()):
         yield Verdict(f"{name}()", Fate.REMOVED)
-
-    for name, method in release.shape.methods.items():
-        path = f"{name}()"
-        if name not in stored:
-            yield Verdict(path, Fate.NEW)
-        elif transition.is_migration and not method.serves(transition.old_version):
-            yield Verdict(path, Fate.CHANGED)  # its old callers are refused, and cannot be misread
-        elif not transition.is_migration:
-            losses = call_losses(release, name, transition.old_entry)
-            yield refused(path, *losses) if losses else Verdict(path, Fate.KEPT)
-        elif changes := [
-            *call_losses(release, name, transition.old_entry),
-            *_changes(stored[name], method),
-        ]:
-            reason = (
-                f"{machine}.{changes[0]}, so the other release's callers would be misread. Undo "
-                f"that, or mark the command since={release.version}"
-            )
-            yield Verdict(path, Fate.MISREAD, Severity.UNACCOUNTED, [reason])
-        else:
-            yield Verdict(path, Fate.KEPT)
+    for name in methods:
+        yield (
+            _command(transition, name, stored[name])
+            if name in stored
+            else Verdict(f"{name}()", Fate.NEW)
+        )
 
 
-def _changes(old: Method, new: Method) -> Iterator[str]:
-    """Yield the ways in which a command's parameters and answer differ beyond growing."""
-    name = new.function.__name__
-    positions = {parameter.name: at for at, parameter in enumerate(new.parameters)}
-    if new.least > old.least or (new.more is None and len(new.forms) < len(old.forms)):
-        yield f"{name} takes another number of arguments"
-    for at, (before, after) in enumerate(zip(old.parameters, new.parameters, strict=False)):
-        if positions.get(before.name, at) != at:
-            yield f"{name} takes {before.name} at another position"
-        if _is_retyped(before.form, after.form):
-            yield f"{name} takes another type for {after.name}"
-    if old.more and new.more and _is_retyped(old.more.form, new.more.form):
-        yield f"{name} takes another type for {new.more.name}"
-    if _is_retyped(old.answer, new.answer):
-        yield f"{name} returns another type"
+def _command(transition: Transition, name: str, old: CommandSchema) -> Verdict:
+    """Refuse a command that would misread old callers, or that refuses them in spite of `since`."""
+    release, entry, path = transition.release, transition.old_entry, f"{name}()"
+    method, new = release.shape.methods[name], release.current.commands[name]
+    if not method.serves(transition.old_version or release.version):
+        reason = f"callers of version {transition.old_version} are refused"
+        return Verdict(path, Fate.CHANGED, reasons=[reason])
 
+    losses = call_losses(release, name, entry)
+    changes: list[Loss] = []
+    # Within a version, only timers can call an internal write with another release's arguments.
+    if old != new and (transition.is_migration or not method.is_internal):
+        changes += [*argument_losses(name, old, new, method), *count_losses(name, old, new)]
+        changes += answer_losses(name, old, new, method)
+    if transition.is_migration:
+        losses += changes
+    elif not (changes and is_former_command(release, name, entry)):
+        losses += filter(is_silent, changes)
 
-def _is_retyped(old: ValueType, new: ValueType) -> bool:
-    """Whether a field with this change of its type would need a migration or a declaration."""
-    before, after = describe(old.codec), describe(new.codec)
-    if "Any" in before or "Any" in after:  # one of them has no annotation
-        return False
-    evolution = Evolution({}, new.traits.stated, ())
-    evolution.compare("", before, after)
-    return bool(evolution.losses)
+    if losses:
+        loss, machine = losses[0], transition.lineage.name
+        problem = f"{machine}.{loss.problem}, so the other release's callers would be misread"
+        other = (
+            f"mark the command since={release.version}"
+            if transition.is_migration
+            else "give the command a new name"
+        )
+        advice = loss.advice or "undo that"
+        return refused(path, f"{problem}. {advice[0].upper()}{advice[1:]}, or else {other}")
+    if changes:
+        return Verdict(path, Fate.CHANGED, reasons=["old callers may get an error"])
+    return Verdict(path, Fate.KEPT)
 
 
 def compare_timers(
@@ -78,39 +94,79 @@ def compare_timers(
     release, entry, version = transition.release, transition.old_entry, transition.old_version
     methods = release.shape.methods
     for command in sorted(passed_on & methods.keys()):
-        method = methods[command]
-        # A write without any `since` does not serve the old version either, but only by default.
-        if method.forms and method.has_own_since and method.since > version:
-            reason = (
-                f"a timer waits for {command!r} of version {version}, but that write is marked "
-                f"since={method.since}; let the converter change its arguments, or return a copy "
-                "if they are right"
-            )
-            yield Verdict(f"timers for {command}()", Fate.KEPT, Severity.UNACCOUNTED, [reason])
-
-    losses = {command: timer_losses(release, command, entry) for command in entry.calls}
-    # Counting the timers takes a pass over all of them, which most releases do not need.
-    if not (is_final and (transition.is_migration or any(losses.values()))):
-        return
-    for field in sorted(release.shape.timers.keys() - {*transition.converters, *transition.drops}):
-        table = release.tables[field]
-        handled = transition.written_names(field) if transition.is_migration else ()
-        waiting = commands_in(table, handled)
-        converting = f"change them with @converts({release.shape.attribute(field)!r})"
-        for command in sorted(filter(losses.get, waiting)):
-            advice = f"; {converting}" * transition.is_migration
-            yield refused(f"timers for {command}()", *(loss + advice for loss in losses[command]))
-
-        served = {name for name, method in methods.items() if method.serves(version)}
-        unserved = sorted(waiting.keys() - served) if transition.is_migration else []
-        for command in unserved:
-            # We name all of them, since one converter has to deal with the whole field.
-            others = [repr(other) for other in unserved if other != command]
-            likewise = f". The same goes for {', '.join(others)}" if others else ""
-            advice = f"mark it since={version} if its arguments mean the same"
+        types = [described for _, described in release.current.commands[command].parameters]
+        if not methods[command].serves(version) and any(one.keys() - NAMES for one in types):
             yield refused(
                 f"timers for {command}()",
-                f"{waiting[command]:,} of the timers in {table.store_name} wait for {command!r} of "
-                f"version {version}; {advice if command in methods else 'keep it'}, "
-                f"or {converting}{likewise}",
+                f"a timer waits for {command!r} of version {version}, but that write has "
+                f"since={methods[command].since}; let the converter change its arguments, or "
+                "return a copy if they are right",
             )
+
+    stored = entry.history.commands if entry.history else {}
+    changed = {name for name, old in stored.items() if release.current.commands.get(name) != old}
+    losses = {
+        command: timer_losses(release, command, entry) for command in {*entry.calls, *changed}
+    }
+    if not is_final:
+        return
+    for field in sorted(release.shape.timers.keys() - {*transition.converters, *transition.drops}):
+        handled = transition.written_names(field) if transition.is_migration else set()
+        if transition.is_migration:
+            yield from _migrated_timers(transition, field, losses, handled)
+        # Most releases need no pass over the timers.
+        if changed or (any(losses.values()) and not transition.is_migration):
+            check = _timer_check(cast(TimerTable, release.tables[field]), changed, losses)
+            if problem := transition.lineage.evidence.first_problem(release, field, check, handled):
+                yield refused(field, problem)
+
+
+def _timer_check(table: TimerTable, changed: Set[str], losses: dict[str, list[Loss]]) -> Check:
+    """Return the check for a timer that its write would misread, or refuse if it has `changed`."""
+    advice = (
+        "Keep the write as it is until its last timer has run, or remove the timers with "
+        f"RAFT.TIMER CANCEL ALL {table.store_name}"
+    )
+
+    def check(name: str) -> str:
+        timer = decode(table.committed_value(name))
+        command = timer["command"]
+        problem = "; ".join(map(str, losses.get(command, ())))
+        if command in changed and not problem:
+            try:
+                table.calls.parse(command, timer["arguments"])
+            except CommandError as error:
+                problem = "it would fail" if command in table.secret_commands else str(error)
+        return (
+            problem and f"{table.store_name} has a timer for {command!r}, but {problem}. {advice}"
+        )
+
+    return check
+
+
+def _migrated_timers(
+    transition: Transition, field: str, losses: dict[str, list[Loss]], handled: Set[str]
+) -> Iterator[Verdict]:
+    """Refuse a migration for the timers that `migrate` has not `handled`, and that it misreads."""
+    release, version = transition.release, transition.old_version
+    methods, table = release.shape.methods, release.tables[field]
+    waiting = commands_in(table, handled)
+    converting = f"change them with @converts({release.shape.attribute(field)!r})"
+    served = {name for name, method in methods.items() if method.serves(version)}
+    for command in sorted(filter(losses.get, waiting)):
+        yield refused(
+            f"timers for {command}()", *(f"{loss}; {converting}" for loss in losses[command])
+        )
+
+    unserved = sorted(waiting.keys() - served)
+    for command in unserved:
+        # We name all of them, since one converter has to deal with the whole field.
+        others = [repr(other) for other in unserved if other != command]
+        likewise = f". The same goes for {', '.join(others)}" if others else ""
+        advice = f"mark it since={version} if its arguments mean the same"
+        yield refused(
+            f"timers for {command}()",
+            f"{waiting[command]:,} of the timers in {table.store_name} wait for {command!r} of "
+            f"version {version}; {advice if command in methods else 'keep it'}, "
+            f"or {converting}{likewise}",
+        )

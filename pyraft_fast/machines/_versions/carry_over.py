@@ -9,6 +9,7 @@ from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses, rewritten_strings
 from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import alternatives_by_path
 
 
 def kept_fields(release: Release, entry: CatalogEntry) -> set[str]:
@@ -66,12 +67,27 @@ def first_defaults_of(
     return {path: first.get(path, own) for path, own in description.defaults[field].items()}
 
 
+def former_integers(release: Release, entry: CatalogEntry) -> list[str]:
+    """The paths at which a class has a Decimal, and an earlier one of its version had an int."""
+    if entry.version != release.version or not release.decimals:
+        return []
+    paths = []
+    for field in entry.schema.keys() & release.schema.keys():
+        before = alternatives_by_path(field, entry.schema[field])
+        for path, after in alternatives_by_path(field, release.schema[field]).items():
+            was_int = "int" in before.get(path, ()) and "Decimal" not in before[path]
+            is_known = entry.history is not None and path in entry.history.integers
+            if (was_int or is_known) and {*after} - {"None"} == {"Decimal"}:
+                paths.append(path)
+    return sorted(paths)
+
+
 def retyped_fields(release: Release, entry: CatalogEntry) -> set[str]:
     """The fields to which a new class of the same version gives an incompatible type.
 
     That is allowed while they are empty, which the plan checks. Writes to them get TryAgain
     until the class is recorded. The result is empty for another version, whose migration checks the
-    types, and for a rollback, whose types are not checked.
+    types, and for a rollback, whose values the recorded class can read.
     """
     if entry.version != release.version or is_rollback(release, entry):
         return set()
@@ -84,8 +100,7 @@ def is_rollback(release: Release, entry: CatalogEntry) -> bool:
     if not entry.former:
         return False
     # A schema calls both `str` and `HttpUrl` "str". So a class that changes one into the other
-    # keeps its checksum, but would rewrite stored strings. It must not pass for a rollback, because
-    # a rollback skips the checks of types.
+    # keeps its checksum, but would rewrite stored strings, and is no rollback.
     if any(rewritten_strings(release, name, entry) for name in release.description.texts):
         return False
     return release.description.checksum in entry.former or release.legacy_checksum in entry.former

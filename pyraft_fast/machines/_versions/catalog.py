@@ -16,6 +16,7 @@ from pyraft_fast._store.databases import Databases
 from pyraft_fast._store.kinds import Kinds
 from pyraft_fast._store.store import Store
 from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._versions.history import History
 from pyraft_fast.machines._versions.labels import Labels
 from pyraft_fast.machines._versions.problems import Problem, read_problem
 from pyraft_fast.machines._versions.schema import Schema, field_of_path
@@ -85,14 +86,23 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # from a backup must adjust both, and runs without the program. None below level 10.
     kinds: Kinds | None = None
     stores_secrets: bool | None = None  # as `Description` has it; None below level 11
+    history: History | None = None  # None until a class is recorded at level 12
 
     def has(self, kind: Problem) -> bool:
         return kind in read_problem(self.problem)
 
     @property
+    def recorded_class(self) -> tuple[Any, ...]:
+        return self.version, self.schema, self.labels
+
+    @property
     def schema_with_removed(self) -> Schema:
         """The schema, plus the top-level fields that were removed without dropping their data."""
         return {name: old for name, old in self.removed.items() if "." not in name} | self.schema
+
+    def has_deleted(self, path: str) -> bool:
+        """Whether a recorded class has dropped a path, and none has declared it since."""
+        return path in self.drops or (self.history is not None and path in self.history.deleted)
 
     def withdrawn_from(self, field: str) -> Labels:
         """Return the rolled-back enum members that a field's data may still hold.

@@ -6,34 +6,42 @@ rollout, old callers still send some. The earlier class may be gone, so we compa
 """
 
 from pyraft_fast._store.timer_holds import TIMER_FIELDS
-from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
+from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key, checksum
+from pyraft_fast.machines._versions.command_schemas import argument_losses
 from pyraft_fast.machines._versions.evolution import Evolution
-from pyraft_fast.machines._versions.labels import TAGGED, relabelings, replacements, reuses
+from pyraft_fast.machines._versions.labels import (
+    TAGGED,
+    numbered,
+    relabelings,
+    replacements,
+    reuses,
+)
+from pyraft_fast.machines._versions.losses import Cause, Loss
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import Type, record_fields
+from pyraft_fast.machines._versions.schema import Schema, Type, record_fields
 from pyraft_fast.machines._versions.strict_comparison import differences, strict_losses
 
 
 def field_losses(
     release: Release, field: str, entry: CatalogEntry, may_grow: bool = True
-) -> list[str]:
+) -> list[Loss]:
     """Return why a class cannot use a stored field; empty if it can.
 
-    We report the first of these that applies: the type does not fit, an enum member has another
-    value, a string would be rewritten, or the number of a rolled-back member is used again.
+    In this order: the type does not fit, an enum member has another value, a string would be
+    rewritten, or the number of a rolled-back member is used again.
 
     Only old logs turn `may_grow` off, which makes even a wider type a loss.
     """
     declared = release.labels.get(field, {})
-    return (
-        _type_losses(release, field, entry, may_grow)
-        or relabelings(field, entry.labels.get(field, {}), declared)
-        or rewritten_strings(release, field, entry)
-        or reuses(field, entry.withdrawn_from(field), declared)
-    )
+    return [
+        *_type_losses(release, field, entry, may_grow),
+        *relabelings(field, entry.labels.get(field, {}), declared),
+        *rewritten_strings(release, field, entry),
+        *reuses(field, entry.withdrawn_from(field), declared),
+    ]
 
 
-def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bool) -> list[str]:
+def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bool) -> list[Loss]:
     # Old logs use a stricter comparison, which knows nothing of removed fields. It needs a recorded
     # type, so a field that has none goes to `evolution_of` in any case.
     is_old_log = not (may_grow and release.rules.computes_writes)
@@ -63,6 +71,7 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
         # The field is removed within a version, or renamed. Only timers can take over from timers.
         candidates = release.shape.timers if is_timers(old) else new
         added = {name: new[name] for name in candidates if name not in entry.schema}
+        added |= _new_unannotated(release, entry)
         evolution.remove(
             where="", part=field, old=old, added=added, removed_count=len(entry.schema.keys() - new)
         )
@@ -72,32 +81,45 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
     return evolution
 
 
-def rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> list[str]:
+def _new_unannotated(release: Release, entry: CatalogEntry) -> Schema:
+    """The fields like `count = 0` that a class adds. A name in capitals is that of a constant."""
+    if entry.history is None:
+        return {}
+    known = {*entry.history.unannotated, *entry.schema}
+    own = release.current.unannotated
+    return {name: own[name] for name in own if name not in known and not name.isupper()}
+
+
+def rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> list[Loss]:
     """Return a loss for each stored `str` that a class would rewrite.
 
     `HttpUrl`, for example, adds a "/" to a bare host, although its stored type is "str" too.
     """
     start = field + "[]" * (field in release.tables)
     before = entry.texts.get(field, {})
+    finding = "is stored as str, but declared as a type that may change its text"
     return [
-        f"{start}{path} is stored as str, but declared as a type that may change its text"
+        Loss(Cause.REINTERPRETED, start + path, f"{start}{path} {finding}")
         for path, is_plain in release.description.texts.get(field, {}).items()
         if before.get(path) and not is_plain
     ]
 
 
-def call_losses(release: Release, command: str, entry: CatalogEntry) -> list[str]:
+def call_losses(release: Release, command: str, entry: CatalogEntry) -> list[Loss]:
     """An enum member that callers of the stored class send by another number, if there is one."""
-    # Keep the labels that are integers, like PAID's "2". This leaves out others, such as the
-    # positions of parameters, which `timer_losses` checks.
-    old = {
-        path: {member: value for member, value in names.items() if value.lstrip("-").isdigit()}
-        for path, names in entry.calls.get(command, {}).items()
-    }
+    old = numbered(entry.calls.get(command, {}))
     return relabelings(command, old, release.description.calls.get(command, {}), "sent")[:1]
 
 
-def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[str]:
+def is_former_command(release: Release, command: str, entry: CatalogEntry) -> bool:
+    """Whether a class gives a command a schema that it has had before, as in a rollback."""
+    if entry.history is None or entry.version != release.version:
+        return False
+    former = entry.history.former_commands.get(command, ())
+    return checksum(release.current.commands[command]) in former
+
+
+def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[Loss]:
     """Why a class would misread the arguments of the timers that wait for a write."""
     # An argument with a tag is never misread: a type without tags refuses it.
     old = {
@@ -113,6 +135,11 @@ def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[st
         # Within a version, the timers' table checks for such a rename when it reads the
         # arguments.
         problems += replacements(where, old, new)
+
+    recorded = entry.history and entry.history.commands.get(command)
+    declared = release.current.commands.get(command)
+    if recorded and declared and not is_former_command(release, command, entry):
+        problems += argument_losses(command, recorded, declared, release.shape.methods[command])
     return problems
 
 

@@ -115,9 +115,9 @@ def _children_of(data: Any) -> dict[Any, Any]:
 def _checking_enums(converter: FieldMigration, form: ValueType) -> Callable[[Any], Any]:
     """Wrap a converter so that it fails if it has translated an enum's member by its value.
 
-    To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now. We raise if
-    BOOKED still exists but is missing from the result, which has a member with its old value. If no
-    enum of the same name was renumbered, the function is returned without this check.
+    BOOKED was 1, which may be HELD now. Both `State(old.value)` and pydantic then pick HELD. We
+    raise if BOOKED still exists but is missing from the result, which has a member with its old
+    value. If no enum of the same name was renumbered, the function is returned without this check.
     """
 
     def convert(old: Any) -> Any:
@@ -125,8 +125,7 @@ def _checking_enums(converter: FieldMigration, form: ValueType) -> Callable[[Any
         new = converter.function(old)
         after = {*_members_in(form.root.lower(new, ENCODE))}
 
-        # Only the members of int and str enums can pass for their bare values.
-        old_members = [kind[name] for kind, name in before if issubclass(kind, int | str)]
+        old_members = [kind[name] for kind, name in before]
         for cls, name in after:
             for was in old_members:
                 # `cls[...].name` resolves a name that has become an alias of another member.
@@ -205,7 +204,10 @@ def _checking_timers(
                 advice = "change its arguments, or return a copy if they are right"
                 raise CommandError(f"{loss}; {advice}")
             plan.note_passed_on(old.command)
-        return table.checked(new)
+        checked = table.checked(new)
+        if checked.command not in table.calls.writes:
+            raise CommandError(f"this program has no write called {checked.command!r}")
+        return checked
 
     return convert
 

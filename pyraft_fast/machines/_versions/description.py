@@ -14,9 +14,17 @@ from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values.places import homes_in, spellings_of
 from pyraft_fast.machines._values.traits.contents import holds_secret
 from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.command_schemas import command_schema
 from pyraft_fast.machines._versions.first_defaults import constant_defaults
+from pyraft_fast.machines._versions.history import CommandSchema
 from pyraft_fast.machines._versions.labels import Labels, labels, labels_of
-from pyraft_fast.machines._versions.schema import Schema, field_of_path, plain_strings_in, schema_of
+from pyraft_fast.machines._versions.schema import (
+    Schema,
+    field_of_path,
+    plain_strings_in,
+    schema_of,
+    stored_type,
+)
 
 
 class Description:
@@ -60,6 +68,16 @@ class Description:
     def schema(self) -> Schema:
         """The types that this class stores."""
         return schema_of(self.shape, self.is_legacy)
+
+    @cached_property
+    def unannotated(self) -> Schema:
+        """The types of the fields like `count = 0`, which are stored once a write assigns them."""
+        return {name: stored_type(form) for name, form in self.shape.implicit.items()}
+
+    @cached_property
+    def commands(self) -> dict[str, CommandSchema]:
+        """The parameters and the answer of each command."""
+        return {name: command_schema(method) for name, method in self.shape.methods.items()}
 
     @cached_property
     def labels(self) -> dict[str, Labels]:

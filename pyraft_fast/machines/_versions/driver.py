@@ -133,17 +133,6 @@ class MigrationDriver:
             finally:
                 # Other machines must not count on the progress of an attempt that has ended.
                 self._rendezvous.phase = Phase.UNREHEARSED
-        self._warn_of_edited_migration()
-
-    def _warn_of_edited_migration(self) -> None:
-        """Under `pyraft-fast dev`, tell a developer who has edited a migration after it has run."""
-        lineage = self._lineage
-        release = lineage.newest
-        if lineage.entry.version == release.version and self.context.remember_code(release):
-            self.context.cluster.host.log_warn(
-                f"{lineage.name} has version {release.version} already, so its edited migration "
-                f"does not run; to convert the data again, write version {release.version + 1}"
-            )
 
     def _report(self, error: Exception) -> Job:
         """Record why a job has failed, and let the machine take writes again."""
@@ -209,7 +198,8 @@ class MigrationDriver:
 
     def _due_for_shared(self, release: Release) -> Job | None:
         if not is_recorded(self._lineage, release):
-            return self._record(release)
+            # Until the rollout ends, the nodes' commands must be compared with the old ones.
+            return self._record(release) if self.context.shares_interface(release) else None
         return self._completions.due(release)
 
     def _record(self, release: Release) -> Job:

@@ -3,7 +3,10 @@
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
 But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
 every subject would seem empty. That is a loss if `subject` could hold the titles, or if the two
-names share a word. `plan.possible_renames` asks about all other pairs.
+names share a word. `rename_verdicts` asks about all other pairs.
+
+Some changes suit most values but not all, like that from `int` to `float`. Those are *doubts*,
+which `evidence` settles by looking at the data.
 """
 
 import re
@@ -17,8 +20,9 @@ from pyraft_fast.machines._versions.annotation_advice import (
     last_name,
     renamed_class_advice,
 )
+from pyraft_fast.machines._versions.losses import Cause, Loss
 from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, is_bare, record_fields
-from pyraft_fast.machines._versions.strict_comparison import differences
+from pyraft_fast.machines._versions.strict_comparison import differences, retyped, undeclared
 
 KEYS: Final = ".keys()"
 # Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack. We
@@ -45,7 +49,8 @@ class Evolution:
         self._stated = stated
         self._dropped = dropped
         self._advice = AnnotationAdvice(left_behind, stated)
-        self.losses: list[str] = []  # why the class cannot use the data, each with its advice
+        self.losses: list[Loss] = []  # why the class cannot use the data
+        self.doubts: list[Loss] = []
         self.removed: dict[str, Type] = {}  # the fields that the class lacks, by path
         self.added: dict[str, Type] = {}  # the fields of records that only the class has
         self.notes: dict[str, str] = {}  # new values that the earlier release cannot read
@@ -56,7 +61,8 @@ class Evolution:
         # too. We could not tell old values from new ones, so this type cannot be widened.
         is_raw = [is_bare(described) and "bytes" in _values(described) for described in (old, new)]
         if is_raw[0] != is_raw[1]:
-            self.losses += differences(name, old, new, may_grow=False)
+            found = differences(name, old, new, may_grow=False)
+            self.losses += [loss._replace(cause=Cause.RESHAPED) for loss in found]
         else:
             self.compare(name, old, new)
 
@@ -71,20 +77,12 @@ class Evolution:
             self.losses += _changes_to_keys(where, old, new)
             return
 
-        # Every stored alternative must still be declared, except that a float can take an int.
+        # Every stored alternative must still be declared, or else one that takes its values.
         old, new = _unwrapped(old), _unwrapped(new)
         old = in_terms_of(old, new)
-        gone = [name for name in old if name not in new and (name != "int" or "float" not in new)]
         added = [name for name in new if name not in old]
-        if gone:
-            self.losses.append(
-                f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
-                + renamed_class_advice(
-                    gone[0], added[0] if added else "", len(gone) == len(added) == 1
-                )
-            )
-        elif added:
-            self.notes[where] = f"can be {' | '.join(added)}"
+        gone = [name for name in old if name not in new]
+        self._compare_alternatives(retyped(where, old, new), gone, added, new)
 
         for name in filter(new.__contains__, old):
             if name.startswith("record"):
@@ -95,6 +93,26 @@ class Evolution:
             else:
                 self._compare_container(where, old[name], new[name], is_set=name == "set")
 
+    def _compare_alternatives(
+        self, loss: Loss, gone: list[str], added: list[str], new: Type
+    ) -> None:
+        """Note `loss` as a loss or a doubt, if the `added` alternatives do not make up for it."""
+        if "int" in gone and new.keys() & {"float", "Decimal"}:
+            gone.remove("int")
+            if "float" in new:
+                problem = f"{loss.path} is declared as float, which would round a stored int"
+                self.doubts.append(Loss(Cause.ROUNDED, loss.path, problem, "declare it as Decimal"))
+        if "str" in gone and added and all(map(_is_text, added)):
+            gone.remove("str")
+            advice = "give the enum a member for each stored text"
+            self.doubts.append(loss._replace(cause=Cause.NO_MEMBER, advice=advice))
+        elif added and not gone:
+            self.notes[loss.path] = f"can be {' | '.join(added)}"
+        if gone:
+            is_only = len(gone) == len(added) == 1
+            advice = renamed_class_advice(gone[0], added[0] if added else "", is_only)
+            self.losses.append(loss._replace(advice=advice))
+
     def _compare_container(self, where: str, old: Type, new: Type, is_set: bool) -> None:
         removed_before = len(self.removed)
         for part, inner in old.items():
@@ -103,7 +121,8 @@ class Evolution:
         # If a set's elements lose a field, two could become equal, and the set would lose one.
         if is_set:
             for path in [*self.removed][removed_before:]:
-                self.losses.append(f"{path} is no longer declared, but tells elements apart")
+                problem = f"{path} is no longer declared, but tells elements apart"
+                self.losses.append(Loss(Cause.REINTERPRETED, path, problem))
 
     def _compare_record(self, where: str, old: Type, new: Type) -> None:
         """Compare the fields of a record: first the stored ones, and then those that are new."""
@@ -114,7 +133,9 @@ class Evolution:
         # A NamedTuple's part includes its position, so a moved field both goes and comes: "[0].x"
         # becomes "[1].x".
         if moved := set(map(last_name, added)) & set(map(last_name, gone)):
-            self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
+            path = f"{where}.{min(moved)}"
+            problem = f"{path} is stored at another position"
+            self.losses.append(Loss(Cause.REINTERPRETED, path, problem, "move it back"))
             return
 
         heirs = set()
@@ -125,13 +146,15 @@ class Evolution:
             others = {other: added[other] for other in added if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
+                if part in new and part not in old:  # it has lost its "?"
+                    self._doubt_required(where, part, declared[part], sorted(gone))
             elif renamed := self.remove(where, part, inner, others, len(gone)):
                 # It stays in `added`, so that other removed fields that it could replace get a loss
                 # too. The loop below must not report it as new.
                 heirs.add(renamed)
             # A NamedTuple cannot lose a field, even if it has no heir.
             elif position:
-                self.losses.append(f"{where}{part} is stored, but no longer declared")
+                self.losses.append(undeclared(where + part))
             elif part in old:  # without a "?", so the earlier release requires it
                 self.notes[where + part] = "is left out, though it had no default"
 
@@ -144,15 +167,28 @@ class Evolution:
             if part in new:  # without a "?", so it has no default
                 self.losses.append(lacks_default(where + part, inner))
 
+    def _doubt_required(self, where: str, part: str, new: Type, gone: list[str]) -> None:
+        """Note the doubts about a field that no longer has a default. `gone` has those removed.
+
+        That is the last step of "add, fill, drop", which must not meet data that were not filled.
+        """
+        path = where + part
+        self.doubts.append(Loss(Cause.REQUIRED, path, f"{path} has no default any more"))
+        for other in gone if "None" in new and part.startswith(".") else ():
+            problem = f"this release removes {where}{other}, but {path} is still None"
+            advice = (
+                f"fill it first, or give it its default again if it does not replace {other[1:]}"
+            )
+            self.doubts.append(Loss(Cause.UNFILLED, path, problem, advice, where + other))
+
     def _check_position(self, where: str, part: str) -> None:
         """A new field of a NamedTuple would read the data that a rolled-back one has left there."""
         position = part.partition(".")[0]
         for path in self._left_behind if position else ():
             if path.rpartition(".")[0] == where + position and path != where + part:
-                self.losses.append(
-                    f"{where}{part} would read the data of the removed {path}; declare that field "
-                    "again, and put the new one after it"
-                )
+                problem = f"{where}{part} would read the data of the removed {path}"
+                advice = "declare that field again, and put the new one after it"
+                self.losses.append(Loss(Cause.REINTERPRETED, where + part, problem, advice))
 
     def remove(
         self, where: str, part: str, old: Type, added: Mapping[str, Type], removed_count: int
@@ -204,8 +240,9 @@ class Evolution:
         trial = Evolution(self._left_behind, self._stated, self._dropped)
         trial.compare_field(path, self._left_behind[path], new)
         self.removed |= trial.removed
+        self.doubts += trial.doubts
         if trial.losses:
-            self.losses.append(self._advice.name_is_taken(path, new))
+            self.losses.append(self._advice.name_is_taken(path, new, trial.losses[0].cause))
 
 
 def _could_hold(old: Type, new: Type) -> bool:
@@ -233,7 +270,7 @@ def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
     return attribute is not None and bool(re.fullmatch(rf"{re.escape(attribute)}\d*", stored_name))
 
 
-def key_losses(field: str, old: Type, new: Type) -> list[str]:
+def key_losses(field: str, old: Type, new: Type) -> list[Loss]:
     """Why a table of the type `new` would misread the keys of `old`, whatever its values are."""
     evolution = Evolution({}, {}, ())
     old_keys = {TABLE: {**old[TABLE], "[]": {}}}
@@ -242,13 +279,16 @@ def key_losses(field: str, old: Type, new: Type) -> list[str]:
     return evolution.losses
 
 
-def _changes_to_keys(where: str, old: Type, new: Type) -> list[str]:
+def _changes_to_keys(where: str, old: Type, new: Type) -> list[Loss]:
     """Return the losses of a keys' type. Unlike a value, a key cannot gain a field."""
     losses = list(differences(where, old, new, _may_widen_keys(where, old, new)))
     if losses:
         return losses
     added = sorted(record_fields(where, new) - record_fields(where, old))
-    return [f"{path} is new, but keys are stored without it" for path in added]
+    return [
+        Loss(Cause.RESHAPED, path, f"{path} is new, but keys are stored without it")
+        for path in added
+    ]
 
 
 def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
@@ -263,10 +303,15 @@ def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
         return True
     if "str" in added:
         # With `str`, the key 7 would come back as "7". So we allow it only if the old keys were
-        # None or the strings of a `Literal` or an enum, whose alternatives are quoted.
-        return all(name.startswith(("'", '"', "None")) for name in old)
+        # None or the strings of a `Literal` or an enum.
+        return all(_is_text(name) or name == "None" for name in old)
     # Any stored string might parse as the new alternative, and a Decimal's "7" as an int.
     return not ({"str", "Any"} & old.keys() or ("Decimal" in old and "int" in added))
+
+
+def _is_text(alternative: str) -> bool:
+    """Whether an alternative is one string of a `Literal` or an enum. Those are quoted."""
+    return alternative.startswith(("'", '"'))
 
 
 def _keys(field: Type) -> Type | None:
@@ -282,11 +327,7 @@ def _unwrapped(described: Type) -> Type:
 
 
 def _share_a_word(removed: str, added: str) -> bool:
-    """Whether two names have a word in common, as "tag" and "tags" do, but not "at" or "is".
-
-    A node refuses such a pair, and only warns about others. A wider rule would keep programs from
-    starting that release 0.6 accepts.
-    """
+    """Whether two names have a word in common, as "tag" and "tags" do, but not "at" or "is"."""
     return bool(_words(removed) & _words(added))
 
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from pyraft_fast._commands.upgrades import MIGRATE, MachineOffer, MigrationHost
-from pyraft_fast._output.development import is_program_outdated, remember
+from pyraft_fast._output.development import is_program_outdated
 from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
@@ -53,6 +53,11 @@ class JobContext:
         """Whether all nodes have announced this very class. One that is yet to speak has not."""
         offers = self._offers(release.version)
         return all(offer is not None and release.has_code(offer.code) for offer in offers)
+
+    def shares_interface(self, release: Release) -> bool:
+        """Whether all nodes that report their commands' schemas have those of this class."""
+        offers = self._offers(release.version)
+        return all(offer and offer.interface in (0, release.interface) for offer in offers)
 
     def has_mixed_classes(self) -> bool:
         """Whether the nodes have different classes for the version in charge."""
@@ -157,14 +162,6 @@ class JobContext:
     def cpu_seconds(self) -> float:
         """Return this thread's processor time."""
         return time.thread_time()
-
-    def remember_code(self, release: Release) -> bool:
-        """Save the migration's fingerprints, and return whether they replace different ones.
-
-        They survive a reload by `pyraft-fast dev`. Outside that tool, this returns False.
-        """
-        codes = release.migration_codes
-        return bool(codes) and remember(f"{self.lineage.name}-v{release.version}", str(codes))
 
     # The disk
 

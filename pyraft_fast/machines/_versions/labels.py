@@ -26,14 +26,13 @@ from pyraft_fast.machines._values.plain import plain, to_json
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.losses import Cause, Loss
 
 Labels = dict[str, dict[str, str]]
 # The label that lists the fields of a record which is used as a key, in their order.
 KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
 TAGGED: Final = "one of several types that look alike"  # the label of a `Tagged` in an argument
-# This is advice, not a label. Messages that find it in a loss add no advice of their own.
-REDECLARE: Final = "declare that member again, and put the new ones after it"
 
 
 # Collecting labels
@@ -164,20 +163,33 @@ def positions_in(form: ValueType) -> list[dict[str, str]]:
 # Comparing them. `where` begins each message, and is the name of a field or a call.
 
 
-def relabelings(where: str, old: Labels, new: Labels, verb: str = "stored") -> list[str]:
+def _misread(path: str, finding: str, advice: str = "") -> Loss:
+    return Loss(Cause.REINTERPRETED, path, f"{path} {finding}", advice)
+
+
+def numbered(found: Labels) -> Labels:
+    """Keep the labels that are integers, like PAID's "2"."""
+    numbers = {
+        path: {name: value for name, value in names.items() if value.lstrip("-").isdigit()}
+        for path, names in found.items()
+    }
+    return {path: names for path, names in numbers.items() if names}
+
+
+def relabelings(where: str, old: Labels, new: Labels, verb: str = "stored") -> list[Loss]:
     """Return a loss for each name that would stand for other data, as when PAID goes from 1 to 2.
 
     Renaming a member of an enum is no such change.
     """
     return [
-        f"{where}{path} has {name} {verb} as {stored}, but declared as {new[path][name]}"
+        _misread(where + path, f"has {name} {verb} as {stored}, but declared as {new[path][name]}")
         for path, names in old.items()
         for name, stored in names.items()
         if new.get(path, {}).get(name, stored) != stored
     ]
 
 
-def replacements(where: str, old: Labels, new: Labels) -> list[str]:
+def replacements(where: str, old: Labels, new: Labels) -> list[Loss]:
     """Return a loss for each record in an argument that has lost one field and gained another.
 
     If `cents` replaces `euros`, a waiting timer's amount would no longer reach the method.
@@ -188,8 +200,8 @@ def replacements(where: str, old: Labels, new: Labels) -> list[str]:
         after = {name for name in new[path] if name.startswith(FIELD)}
         if before - after and after - before:
             gone, came = min(before - after), min(after - before)
-            found.append(f"{where}{path} has {gone}, but its class has {came} instead")
-    return sorted(found)
+            found.append(_misread(where + path, f"has {gone}, but its class has {came} instead"))
+    return sorted(found, key=str)
 
 
 def renamings(old: Labels, new: Labels) -> list[str]:
@@ -220,11 +232,14 @@ def withdrawn(old: list[Labels], new: Labels) -> Labels:
     return found
 
 
-def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
+def reuses(where: str, lost: Labels, new: Labels) -> list[Loss]:
     """Return a loss for each `withdrawn` member whose number `new` gives to another."""
     return [
-        f"{where}{path} may hold {name} as {stored}, from a release that was rolled back; "
-        f"{REDECLARE}"
+        _misread(
+            where + path,
+            f"may hold {name} as {stored}, from a release that was rolled back",
+            "declare that member again, and put the new ones after it",
+        )
         for path, names in lost.items()
         for name, stored in names.items()
         if stored in new.get(path, {}).values() and new[path].get(name) != stored

@@ -11,7 +11,7 @@ can run a command at all.
 
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import get_untracked
@@ -28,10 +28,15 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.compatibility import field_losses
+from pyraft_fast.machines._versions.evidence import Evidence
+from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.problems import Problem
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Schema
 from pyraft_fast.machines._versions.view_setup import block_retyped_fields, set_up_views
+
+# The machines that a node adds by itself, while it needs them.
+INTERNAL_MACHINES: Final = ("leader-tasks",)
 
 type Job = Generator[float]  # yields the seconds that it wants to wait
 
@@ -43,6 +48,16 @@ class PreparedSwitch(Protocol):
         """Run `migrate`, and return the converted values that were not sent ahead."""
 
 
+class Program(Protocol):
+    """The `Registry` of all machines, which documents these."""
+
+    lineages: dict[str, Lineage]
+
+    def awaited_by(self, lineage: Lineage) -> str: ...
+    def conflict_of(self, lineage: Lineage, release: Release) -> str: ...
+    def abandoned(self) -> list[str]: ...
+
+
 class Lineage:
     """All versions of one machine on one node."""
 
@@ -50,8 +65,7 @@ class Lineage:
         self,
         transaction: MachineTransaction,
         machines: list[Machine],
-        awaited_by: Callable[[Lineage], str],
-        conflict_of: Callable[[Lineage, Release], str],
+        program: Program,
         old_logs: OldLogs,
     ) -> None:
         self.transaction = transaction
@@ -62,10 +76,12 @@ class Lineage:
         self.name = self.newest.machine.machine_name
         self.version_key = ("version", self.name)  # wakes callers who wait for a migration
         self.conflict = ""  # why this program cannot use the state; see `examine`
-        self._conflict_of = conflict_of
+        self._was_empty = False  # whether the machine had no state when `conflict` was set
+        self.program = program
+        self.evidence = Evidence()
         self._catalog = transaction.databases.enter(MACHINES).data
         self._single_values = transaction.databases.enter(self.name).data
-        self.awaited = partial(awaited_by, self)
+        self.awaited = partial(program.awaited_by, self)
 
         # The leader's job puts its `Migration` here while it submits the switch, so that
         # `Registry.compute_switch` can run it.
@@ -93,7 +109,10 @@ class Lineage:
         """Set up the defaults and conversions that the catalog names, and end all others."""
         self._entry_bytes = self._catalog.get(self.name)
         self._followed_rules = self.transaction.current_rules()
+        before = self._entry
         entry = self._entry = catalog.decode(self._entry_bytes)
+        if (entry.recorded_class, entry.history) != (before.recorded_class, before.history):
+            self.evidence.clear()
         # A class must describe itself in the same way as the entry. Without one, the level decides.
         # `has_own_codecs` is False for the legacy description, which applies below level 9.
         is_current = entry.has_own_codecs if entry.schema else self._followed_rules.has_own_codecs
@@ -163,13 +182,29 @@ class Lineage:
         release = self.releases.get(self.version)
         return self.entry.schema or (release.schema if release else {})
 
-    @property
-    def described(self) -> catalog.CatalogEntry:
-        """The state as a migration finds it, with the fields that are no longer declared."""
-        release = self.releases.get(self.version)
-        known = self.entry.labels or (release.labels if release else {})
-        entry = self.entry.but(version=self.version, schema=self.schema, labels=known)
-        return entry.but(schema=entry.schema_with_removed)
+    def entry_for(self, release: Release) -> catalog.CatalogEntry:
+        """The entry with which to compare a class.
+
+        Its schema includes the stored fields without an annotation, except those that have none in
+        that class either. For a migration, it also has the fields that are no longer declared.
+        """
+        entry, version = self.entry, self.version
+        if version and entry.version != release.version:
+            stored = self.releases.get(version)
+            known = entry.labels or (stored.labels if stored else {})
+            entry = entry.but(version=version, schema=self.schema, labels=known)
+            entry = entry.but(schema=entry.schema_with_removed)
+        if entry.history is None:
+            return entry
+        unannotated = entry.history.unannotated.items()
+        schema = entry.schema | {
+            name: old for name, old in unannotated if name in self._single_values
+        }
+        own = release.shape.implicit
+        return entry.but(
+            schema={name: old for name, old in schema.items() if name not in own},
+            removed={path: old for path, old in entry.removed.items() if path not in own},
+        )
 
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
@@ -182,15 +217,21 @@ class Lineage:
         if self._followed_rules is not self.transaction.current_rules():
             self.follow_catalog()
         version = self.version
-        release = self.releases.get(version)
-        self.conflict = self._unknown_version_text(version) if version and release is None else ""
-        if release is not None:
-            self.conflict = self._conflict_of(self, release)
+        self._was_empty = not version
+        release = self.releases.get(version or self.newest.version)
+        if release is None:
+            self.conflict = self._unknown_version_text(version)
+        else:
+            self.conflict = self.program.conflict_of(self, release)
             block_retyped_fields(release, self.entry)
 
-    def losses(self, release: Release, field: str) -> list[str]:
+    @property
+    def is_refused(self) -> bool:
+        """Whether `conflict` still holds. If all state has gone since, nothing can be misread."""
+        return bool(self.conflict and (self._was_empty or self.version))
+
+    def losses(self, release: Release, field: str, entry: catalog.CatalogEntry) -> list[Loss]:
         """Why a class of the stored version cannot read a field's data, if it has any."""
-        entry = self.entry
         matters = field not in entry.schema or self.holds(field, entry.schema)
         return field_losses(release, field, entry) if matters else []
 
@@ -206,9 +247,7 @@ class Lineage:
         A caller's `version` is refused here only if it is behind. `admission` has the full check.
         """
         active = self.active
-        # `conflict` dates from the last `examine`. We ignore it if the machine has lost all its
-        # state since, and we have the active class: there is then nothing to misread.
-        if self.conflict and (active == self.version or active not in self.releases):
+        if self.is_refused:
             return TryAgain(f"'{name}' was not executed: {self.conflict}")
         if active not in self.releases:
             return TryAgain(f"'{name}' was not executed: {self._unknown_version_text(active)}")
@@ -219,6 +258,18 @@ class Lineage:
             # The command belongs to at least one of our classes. We report the newest of them.
             return self.mismatch(name, having[-1], active)
         return self.mismatch(name, version, active) if 0 < version < active else None
+
+    def waiting_commands(self) -> list[str]:
+        """The newest class's commands that the class in charge lacks, or means differently."""
+        if self.next is None:
+            return []
+        active, methods = self.releases.get(self.active), self.newest.shape.methods
+        served = () if active is None or self.is_refused else active.shape.methods
+        return [
+            name
+            for name in self.newest.public_commands
+            if name not in served or not methods[name].serves(self.active)
+        ]
 
     def mismatch(self, name: str, wanted: int, active: int) -> RaftException:
         """Return the error for a call that belongs to another version than the state.

@@ -145,10 +145,6 @@ class LocalContext(JobContext):
     def cpu_seconds(self) -> float:
         return 0.0  # so a test gets the same entries in every run
 
-    def remember_code(self, release: Release) -> bool:
-        """Report no edit. Only `pyraft-fast dev` watches a migration's code for changes."""
-        return False
-
 
 class LocalDriver(MigrationDriver):
     """A driver that runs only in `take_turn`, and needs no event loop."""

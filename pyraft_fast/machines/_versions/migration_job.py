@@ -30,13 +30,11 @@ from pyraft_fast.machines._versions.frozen_leases import FrozenLeases
 from pyraft_fast.machines._versions.job_context import DECLINED, JobContext, no_job
 from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.migration import Migration
-from pyraft_fast.machines._versions.plan import reasons_in
 from pyraft_fast.machines._versions.problems import Problem
 from pyraft_fast.machines._versions.recording import record
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
 from pyraft_fast.machines._versions.stores import size_of
-from pyraft_fast.machines._versions.verdicts import Severity
 
 PAGE_CPU_SECONDS: Final = 0.005  # after which we convert no more items for one step
 PAGE_BYTES: Final = 128 * KIB  # of the new values in one step
@@ -83,8 +81,6 @@ class MigrationJob:
             yield from self._switch_while_serving(migration, entry, is_small)
         else:
             yield from self._switch_while_frozen(migration, entry)
-        for reason in reasons_in(migration.plan.verdicts, Severity.UNACCOUNTED):
-            self._context.cluster.host.log_warn(f"{lineage.name} is migrated, although {reason}")
         self._context.cluster.host.log_info(
             f"{lineage.name} has version {release.version} now; "
             f"the snapshot from before is {backup}"
@@ -202,7 +198,6 @@ class MigrationJob:
         lineage, release = self._lineage, migration.release
         if not self._context.is_shared(release):
             raise TryAgain
-        self._context.remember_code(release)
 
         self.is_switching = True
         lineage.migration = migration

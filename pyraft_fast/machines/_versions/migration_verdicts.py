@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pyraft_fast._store.timer_holds import hold_name, holds_of
 from pyraft_fast.machines._classes.converts import unclaimed_fields
 from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._state.containers import DefaultTable
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
@@ -12,11 +13,10 @@ from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.evolution import key_losses
 from pyraft_fast.machines._versions.field_verdicts import with_remedy
 from pyraft_fast.machines._versions.labels import labels, relabelings, reuses
-from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, record_fields, stored_type
 from pyraft_fast.machines._versions.strict_comparison import strict_losses
 from pyraft_fast.machines._versions.transition import Transition, is_assigned
-from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict, refused, warned
+from pyraft_fast.machines._versions.verdicts import Fate, Verdict, noted, refused
 
 
 def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
@@ -31,7 +31,6 @@ def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
 
     yield from _source(transition)
     yield from _unconverted(transition)
-    yield from _undone(transition, is_final)
     for field, converter in transition.converters.items():
         # While `migrate` runs, a moved table is in its new place, and has been judged before.
         reasons = [] if is_final else [*_converter_reasons(transition, field)]
@@ -66,15 +65,8 @@ def _source(transition: Transition) -> Iterator[Verdict]:
             f"{max(named)}. Name the class of version {version} in earlier=[...], and leave out "
             "the converters, `migrate` and `drops` that have run already",
         )
-    elif lineage.newest.repeats_migrate:
-        yield warned(
-            "",
-            Fate.MIGRATED,
-            f"{lineage.name} inherits `migrate` through a mixin, so it runs again for version "
-            f"{lineage.newest.version}; if it must not, override it",
-        )
     elif version not in lineage.releases:
-        yield warned(
+        yield noted(
             "",
             Fate.MIGRATED,
             f"{lineage.name} has version {version}, whose class this program lacks. Make sure that "
@@ -114,97 +106,37 @@ def compare_skipped(transition: Transition, is_final: bool) -> Iterator[Verdict]
 
 def _unconverted(transition: Transition) -> Iterator[Verdict]:
     """Yield the fields that are kept, although the program seems to want them converted."""
-    shape = transition.release.shape
+    shape, lineage = transition.release.shape, transition.lineage
     unclaimed = unclaimed_fields(shape.kind)
-    # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
-    # means cents in `orders`, it probably does so in `archive` too.
-    forms = shape.value_types
-    converted = {forms[name].classes[0]: name for name in shape.converters if forms[name].classes}
-    kept = transition.kept_fields()
-    for field in sorted(forms.keys() - transition.migrated):
-        attribute = shape.attribute(field)
-        if attribute in unclaimed and field in kept:
+    for field in transition.kept_fields():
+        if (attribute := shape.attribute(field)) in unclaimed:
             yield refused(
                 field,
                 f"the converter for {attribute} would not run: put it into the body of "
                 f"{shape.kind.__name__}, with no decorator above @converts, and give it a name "
                 "that no other converter has",
             )
-        for cls in filter(converted.__contains__, forms[field].classes):
-            yield warned(
-                field,
-                Fate.KEPT if field in kept else Fate.NEW,
-                f"{transition.lineage.name}.{field} has no converter, but holds {cls.__name__} "
-                f"like {converted[cls]}; if its meaning has changed, write a "
-                f"@converts({attribute!r}) too",
-            )
 
-
-def _undone(transition: Transition, is_final: bool) -> Iterator[Verdict]:
-    """A class that inherits from an older version must convert what was converted since then.
-
-    class V2(V1, earlier=[V1])    turns euros into cents
-    class V3(V1, earlier=[V2])    means euros, so it must turn them back
-    class V4(V2, earlier=[V3])    means cents, but what it inherits does not run again
-    """
-    release, version = transition.release, transition.old_version
-    stored = transition.lineage.releases.get(version)
-    if stored is None or issubclass(release.shape.kind, stored.shape.kind):
-        return
-    chain = [one for one in transition.lineage.releases.values() if one.version <= version]
-    bases = [one for one in chain if issubclass(release.shape.kind, one.shape.kind)]
-    if not bases:
-        yield from _unexplained_step_back(transition, stored)
-        return
-
-    base = bases[-1]
-    since = [one for one in chain if one.version > base.version]
-    converters = {name: step for one in since for name, step in one.shape.converters.items()}
-    # We cannot see what a `migrate` has changed. That of a step back may have undone any converter.
-    migrating = [one for one in since if one.runs_migrate(one.version - 1)]
-    may_be_undone = any(not issubclass(one.shape.kind, base.shape.kind) for one in migrating)
-    if may_be_undone:
-        converters |= base.shape.converters
-
-    for field in sorted(filter(transition.holds, converters.keys() - transition.migrated)):
-        if transition.runs_migrate and (not is_final or transition.written_names(field)):
-            continue
-        line = repr(release.shape.attribute(field))
-        if field not in release.schema:  # it has been moved here
-            line = f"{converters[field].source!r}, source={field!r}"
-        yield refused(
-            field,
-            f"version {version} has converted {field} since the class that this one inherits "
-            f"from, whose converter does not run again; give this class its own @converts({line})",
-        )
-    if migrating and not transition.runs_migrate:
-        is_refused = may_be_undone and not transition.converters
-        reason = (
-            f"a `migrate` has changed the data since version {base.version}, from which this class "
-            "inherits. Give this class a `migrate` that changes them back, or an empty one if they "
-            "need no change. To repeat an inherited one, call `super().migrate(version)` there"
-        )
-        severity = Severity.REFUSED if is_refused else Severity.UNACCOUNTED
-        yield Verdict("", Fate.MISREAD, severity, [reason])
-
-
-def _unexplained_step_back(transition: Transition, stored: Release) -> Iterator[Verdict]:
-    """Ask about a step back to a class from whose migration the program has deleted the code."""
-    name, version = transition.lineage.name, stored.version
-    bases = {*transition.release.shape.kind.__mro__[1:]} - {*stored.shape.kind.__mro__}
-    own = [base for base in bases if getattr(base, "machine_name", None) == name]
-    versions = [getattr(base, "machine_version", 0) or 1 for base in own]
-    if (
-        versions
-        and max(versions) < version
-        and not (transition.converters or transition.runs_migrate)
-    ):
-        reason = (
-            f"this class inherits from version {max(versions)} of {name}, but the data have been "
-            f"migrated to version {version}. Convert them back with @converts, or give the class "
-            "an empty `migrate` if they need no change"
-        )
-        yield Verdict("", Fate.MISREAD, Severity.UNACCOUNTED, [reason])
+    # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
+    # means cents in `orders`, it must do so in `archive` too, and in another machine's queue.
+    forms = shape.value_types
+    converted = {forms[name].classes[0]: name for name in shape.converters if forms[name].classes}
+    for other in lineage.program.lineages.values() if converted else ():
+        release = transition.release if other is lineage else other.newest
+        for field, form in release.shape.value_types.items():
+            shared = [cls for cls in form.classes if cls in converted and cls is not Timer]
+            is_stored = field in other.entry.schema and other.holds(field, other.entry.schema)
+            # A field that does not even fit the class gets a verdict with more exact advice.
+            is_kept = other is not lineage or field in transition.kept_fields()
+            if shared and is_stored and is_kept and field not in release.migrated:
+                line = f"@converts({release.shape.attribute(field)!r})"
+                version = "" if other is lineage else f" in a new version of {other.name}"
+                yield refused(
+                    field if other is lineage else "",
+                    f"{other.name}.{field} has no converter, but holds {shared[0].__name__} like "
+                    f"{lineage.name}.{converted[shared[0]]}; give it a {line}{version} too, which "
+                    "may return its values as they are",
+                )
 
 
 def _converter_reasons(transition: Transition, name: str) -> Iterator[str]:
@@ -216,8 +148,8 @@ def _converter_reasons(transition: Transition, name: str) -> Iterator[str]:
     # schema. With no type to compare, only the checks of each converted value apply.
     is_unrecorded = source == name and name not in entry.removed and transition.has_data(name)
     if source in entry.schema:
-        for loss in _converter_losses(transition, name):
-            yield f"{converter.function.__name__} does not fit the data: {loss}"
+        for problem in _converter_losses(transition, name):
+            yield f"{converter.function.__name__} does not fit the data: {problem}"
         # A key is stored as text, which no converter sees. As an `int | str`, 7 comes back as "7".
         old = entry.schema[source]
         if name in release.tables and TABLE in old and transition.holds(source):
@@ -268,7 +200,7 @@ def _converter_losses(transition: Transition, name: str) -> list[str]:
         names |= {path: label for path, label in own.items() if path.startswith(".keys()")}
 
     # This comparison is strict: the parameter may be wider, but may lack no recorded field.
-    problems = strict_losses(source, entry.schema[source], taken)
+    problems = [*map(str, strict_losses(source, entry.schema[source], taken))]
     # Records may still hold fields that an earlier release removed. A converter would lose
     # those in silence, so it must take them, or the class must drop them.
     for path in sorted(entry.removed.keys() - record_fields(source, taken)):
@@ -282,8 +214,9 @@ def _converter_losses(transition: Transition, name: str) -> list[str]:
             )
     # Even if the types fit, an enum member may have another number now, or have taken the
     # number of one that was rolled back.
-    problems = problems or relabelings(source, entry.labels.get(source, {}), names)
-    return problems or reuses(source, entry.withdrawn_from(source), names)
+    misread = relabelings(source, entry.labels.get(source, {}), names)
+    misread += reuses(source, entry.withdrawn_from(source), names)
+    return problems or [*map(str, misread)]
 
 
 def _drop_reasons(transition: Transition, name: str) -> Iterator[str]:

@@ -39,9 +39,10 @@ from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.command_schemas import command_schema
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import Schema, Type, describe, record_fields
+from pyraft_fast.machines._versions.schema import Type, declared_paths
 from pyraft_fast.machines._versions.strict_comparison import differences
 
 OUTLINE_BYTES_MAX: Final = 16 * MIB  # after decompression
@@ -157,9 +158,9 @@ class Outlines(PeerReleases):
     def _other_paths(self, machine: str, lineage: Lineage) -> set[str]:
         """The paths inside a machine's fields that some class has, but not the one in charge."""
         entry = lineage.entry
-        paths = {*_fields_of(entry.schema), *_fields_of(entry.removed)}
+        paths = {*declared_paths(entry.schema), *declared_paths(entry.removed)}
         for release in lineage.releases.values():
-            paths |= _fields_of(release.current.schema)
+            paths |= declared_paths(release.current.schema)
         for outline in self._outlines.values():
             paths |= outline.machines[machine].fields if machine in outline.machines else set()
         own = self._outlines[OWN].machines.get(machine)
@@ -228,7 +229,7 @@ class Outlines(PeerReleases):
                 continue
             added = ours.fields - theirs.fields
             if theirs.checksum not in lineage.entry.former:
-                added -= _fields_of(lineage.entry.schema)
+                added -= declared_paths(lineage.entry.schema)
             if added:
                 return True
         return False
@@ -256,7 +257,7 @@ class Outlines(PeerReleases):
         for machine, version in in_charge.items():
             release = self._lineages()[machine].releases[version]
             # We use `current`, the description from level 9 on, whichever kind the catalog has.
-            fields = _fields_of(release.current.schema)
+            fields = declared_paths(release.current.schema)
             outline.machines[machine] = StateOutline(version, release.current.checksum, fields)
             for name, method in release.methods.items():
                 if method.is_write and name in self._write_checksums:
@@ -267,15 +268,14 @@ class Outlines(PeerReleases):
 
 
 def _signature_of(method: Method, version: int, code: int) -> Signature:
-    parameters = [(each.name, describe(each.form.codec)) for each in method.parameters]
-    if method.more is not None:
-        parameters.append((f"*{method.more.name}", describe(method.more.form.codec)))
+    schema = command_schema(method)
     renames = [
         {stored: own for stored, own in form.traits.stated.items() if stored != own}
         for form in (method.answer, *method.forms)
     ]
-    answer = describe(method.answer.codec)
-    return Signature(code, version, method.since, method.least, parameters, answer, renames)
+    return Signature(
+        code, version, method.since, method.least, schema.parameters, schema.answer, renames
+    )
 
 
 def _classes_by_path(release: Release) -> dict[str, set[type]]:
@@ -287,13 +287,6 @@ def _classes_by_path(release: Release) -> dict[str, set[type]]:
             if isinstance(codec, RecordCodec):
                 classes[catalog.common_spelling(f"{start}{path}.")[:-1]].add(codec.cls)
     return classes
-
-
-def _fields_of(schema: Schema) -> frozenset[str]:
-    paths = set(schema)
-    for field, described in schema.items():
-        paths |= record_fields(field, described)
-    return frozenset(paths)
 
 
 def _batch_checksum(outline: Outline, names: Sequence[str]) -> int | None:

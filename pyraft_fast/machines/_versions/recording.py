@@ -23,10 +23,11 @@ from pyraft_fast.machines._versions.carry_over import (
 from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
 from pyraft_fast.machines._versions.compatibility import evolution_of
 from pyraft_fast.machines._versions.description import Description
+from pyraft_fast.machines._versions.history_recording import history_of
 from pyraft_fast.machines._versions.labels import Labels, withdrawn
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import Schema, field_of_path, record_fields
+from pyraft_fast.machines._versions.schema import Schema, declared_paths, field_of_path
 
 ROLLBACK_TARGETS_MAX: Final = 32
 
@@ -65,6 +66,7 @@ def record(lineage: Lineage, release: Release) -> dict[str, Any]:
         "dropped": sorted(release.dropped.keys() & deleted),
         "secrets": new.secrets,
         "withdrawn": _withdrawn(lineage, release),
+        "history": history_of(release, entry),
         "texts": _plain_strings(new, entry),
         "first_defaults": {
             name: first_defaults_of(release, entry, name, new) for name in incomplete
@@ -89,6 +91,7 @@ def is_recorded(lineage: Lineage, release: Release) -> bool:
         and has_recorded_calls(release, entry)
         and entry.secrets == release.description.secrets
         and entry.texts == _plain_strings(release.description, entry)
+        and entry.history == history_of(release, entry)
     ):
         return False
 
@@ -156,7 +159,7 @@ def _plain_strings(description: Description, entry: CatalogEntry) -> dict[str, d
 
 def _removed(lineage: Lineage, release: Release) -> Schema:
     """The fields whose data stay while a class is in charge that does not declare them."""
-    entry = lineage.entry
+    entry = lineage.entry_for(release)
     removed = dict(entry.removed)
     migrated = release.migrated if release.version != entry.version else ()
     schema = entry.schema_with_removed
@@ -167,10 +170,7 @@ def _removed(lineage: Lineage, release: Release) -> Schema:
             removed |= evolution_of(release, name, entry).removed
 
     # A path leaves the list when it is declared again, or when a migration deals with its field.
-    declared = set(release.schema)
-    for name, described in release.schema.items():
-        declared |= record_fields(name, described)
-
+    declared = declared_paths(release.schema)
     remaining = {}
     for path, described in removed.items():
         # In a very large type, the new class may know the same data by another path.

@@ -8,8 +8,10 @@ Machines are registered with `add`. `attach` follows when the node starts servin
 `drive`, `is_due`, `needing` and `report`.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final
+from collections.abc import Callable, Container, Iterator
+from typing import Any
+
+from msgspec.structs import replace
 
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
@@ -28,18 +30,18 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.default_writer import DefaultWriter
 from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.history import History
 from pyraft_fast.machines._versions.job_context import JobContext
-from pyraft_fast.machines._versions.lineage import Lineage, OldLogs
+from pyraft_fast.machines._versions.lineage import INTERNAL_MACHINES, Lineage, OldLogs
 from pyraft_fast.machines._versions.local import local_entries
 from pyraft_fast.machines._versions.outlines import Outlines
-from pyraft_fast.machines._versions.plan import Plan, keeping_name, possible_renames, reasons_in
+from pyraft_fast.machines._versions.plan import conflict_of, next_plan
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.rename_verdicts import keeping_name
 from pyraft_fast.machines._versions.status import VersionStatus
 from pyraft_fast.machines._versions.steps import MigrationSteps, Step
 from pyraft_fast.machines._versions.timer_reads import TimerReader
-from pyraft_fast.machines._versions.verdicts import Severity, Verdict
-
-# The machines that a node adds by itself, while it needs them.
-INTERNAL_MACHINES: Final = ("leader-tasks",)
+from pyraft_fast.machines._versions.verdicts import Severity, reasons_in
 
 
 class Registry(MachineVersions):
@@ -99,17 +101,18 @@ class Registry(MachineVersions):
             offers[name] = {}
             for version, release in lineage.releases.items():
                 # A conflict concerns only the class of the stored version.
-                is_usable = not lineage.conflict or version != lineage.version
-                offers[name][version] = MachineOffer(release.code, is_usable)
+                is_usable = not lineage.conflict or version != lineage.active
+                offers[name][version] = MachineOffer(release.code, is_usable, release.interface)
         return offers
 
     def conflicts(self) -> list[str]:
         """Return why machines do not fit their state, unless a pending migration may fix that."""
-        return [
-            lineage.conflict
-            for lineage in self.lineages.values()
-            if lineage.conflict and not lineage.next
-        ]
+        refused = (one for one in self.lineages.values() if one.conflict and not one.next)
+        return [*dict.fromkeys(lineage.conflict for lineage in refused)]
+
+    def conflict_of(self, lineage: Lineage, release: Release) -> str:
+        """Return why a class must not use the state of its own version, or ""."""
+        return conflict_of(lineage, release)
 
     def needing(self, nid: str) -> list[str]:
         """Return the machines that all nodes have, but whose data only the node `nid` can use.
@@ -140,6 +143,14 @@ class Registry(MachineVersions):
             if any(store.data for store in catalog.stores_of(databases, name))
         ]
 
+    def abandoned(self) -> list[str]:
+        """Return the `unclaimed` machines that the release before this one still had."""
+        histories = {name: self._entry_of(name).history for name in self.unclaimed()}
+        return [name for name, history in histories.items() if not (history and history.is_retired)]
+
+    def _entry_of(self, machine: str) -> catalog.CatalogEntry:
+        return catalog.entry_of(self._transaction.databases, machine)
+
     def warnings(self) -> list[str]:
         """Return texts for the node's log: stored machines without a class, and likely mistakes."""
         warnings = [
@@ -153,22 +164,10 @@ class Registry(MachineVersions):
                     f"{name}.migrate never runs, because its class has version 1; give it a higher "
                     "one, or fill a new machine from the `migrate` of another"
                 )
-        plans = [*self._plans(self.lineages.values())]
-        verdicts = [verdict for plan in plans for verdict in plan.verdicts]
-        verdicts += [one for one in _renames_in(plans) if one.severity is Severity.WARNING]
-        return warnings + reasons_in(verdicts, Severity.WARNING, Severity.UNACCOUNTED)
-
-    def questions(self) -> list[str]:
-        """Return a message if the release removes and adds fields, which may be a rename."""
-        changed = [one for one in self.lineages.values() if one.newest.schema != one.entry.schema]
-        return reasons_in(_renames_in(self._plans(changed)), Severity.UNACCOUNTED)
-
-    def _plans(self, lineages: Iterable[Lineage]) -> Iterator[Plan]:
-        """The plan of each class that is about to take over, unless it is refused anyway."""
-        for lineage in lineages:
-            in_charge = None if lineage.conflict else lineage.releases.get(lineage.active)
-            if release := lineage.next or in_charge:
-                yield Plan(lineage, release)
+        plans = filter(None, map(next_plan, self.lineages.values()))
+        return warnings + [
+            note for plan in plans for note in reasons_in(plan.verdicts, Severity.NOTE)
+        ]
 
     def awaited_by(self, lineage: Lineage) -> str:
         """Return the machine for whose migration a new machine must wait, or "".
@@ -223,6 +222,22 @@ class Registry(MachineVersions):
                 driver.start()
             else:
                 driver.stop()
+        if leads and self.is_driven:
+            offered = {name for offers in self.cluster.machine_offers().values() for name in offers}
+            for words in self.retirements(offered):
+                self.cluster.propose(words)
+
+    def retirements(self, offered: Container[str] = ()) -> Iterator[list[Any]]:
+        """Yield the log entries that mark the `abandoned` machines which no node has `offered`.
+
+        From then on, a new machine is not suspected of being one of them under another name.
+        """
+        is_settled = all(one.entry.version for one in self.lineages.values())
+        if is_settled and self._transaction.current_rules().records_history:
+            for name in (name for name in self.abandoned() if name not in offered):
+                entry = self._entry_of(name)
+                history = replace(entry.history or History(), is_retired=True)
+                yield [MIGRATE, name, entry.serial, "note", entry.but(history=history).encode()]
 
     @property
     def is_due(self) -> bool:
@@ -376,13 +391,3 @@ class Registry(MachineVersions):
 
     def _status(self) -> VersionStatus:
         return VersionStatus(self._transaction.databases, self.lineages, self._drivers)
-
-
-def _renames_in(plans: Iterable[Plan]) -> list[Verdict]:
-    """Ask about renames, where no `migrate` has yet to run that may copy the data."""
-    program = {
-        plan.transition.lineage.name: plan.verdicts
-        for plan in plans
-        if not (plan.transition.runs_migrate or plan.transition.lineage.awaited())
-    }
-    return [*possible_renames(program)]

@@ -5,10 +5,21 @@ for the catalog, the fields that its migration touches, and the fingerprint (`co
 tell whether they have the same class.
 """
 
+import ast
+import zlib
 from collections.abc import Callable
 from functools import cached_property
+from typing import Any
 
-from pyraft_fast._commands.fingerprint import fingerprint, in_other_dialects
+from msgspec.inspect import DecimalType
+
+from pyraft_fast._commands.fingerprint import (
+    fingerprint,
+    in_other_dialects,
+    serialized,
+    tree_of,
+    unwrapped,
+)
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.kinds import Kinds
@@ -18,10 +29,12 @@ from pyraft_fast.machines._classes.shape import Shape, shape_of
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.codecs import Scalar
 from pyraft_fast.machines._values.conversions.state import noting
-from pyraft_fast.machines._values.places import homes_in
+from pyraft_fast.machines._values.places import homes_in, places_in
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.description import Description
+from pyraft_fast.machines._versions.history import ConverterStep, Steps
 from pyraft_fast.machines._versions.labels import Labels
 from pyraft_fast.machines._versions.schema import Schema
 
@@ -49,6 +62,9 @@ class Release:
         self.tables: dict[str, StoredDict] = {
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
+        self.public_commands = [
+            name for name, method in self.shape.methods.items() if not method.is_internal
+        ]
         self.kinds = Kinds(getattr(machine, "__raft_kind__", ""), sorted(self.shape.timers))
 
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
@@ -84,6 +100,16 @@ class Release:
     @property
     def views(self) -> list[StoreView]:
         return [self.machine._fields, *self.tables.values()]
+
+    @cached_property
+    def decimals(self) -> list[tuple[str, Scalar]]:
+        """The codecs of the stored Decimals, with their paths in `catalog.common_spelling`."""
+        return [
+            (catalog.common_spelling(field + "[]" * (field in self.tables) + path), codec)
+            for field, form in self.shape.value_types.items()
+            for path, codec, _ in places_in(form.codec)
+            if isinstance(codec, Scalar) and codec.allows(DecimalType)
+        ]
 
     def view_of(self, field: str) -> StoreView:
         return self.tables.get(field, self.machine._fields)
@@ -124,22 +150,19 @@ class Release:
         """
         return self.has_migrate and not 0 < self._migrate_version <= old_version
 
-    @property
-    def repeats_migrate(self) -> bool:
-        """Whether the migration to an earlier version has run the same `migrate`.
-
-        That happens if it comes from a mixin or from version 1, and so runs in every migration.
-        """
-        kind = self.shape.kind
-        before = [cls.migrate for cls in kind.machine_earlier if cls.machine_version > 1]
-        return self.has_migrate and not self._migrate_version and kind.migrate in before
-
     @cached_property
-    def migration_codes(self) -> list[int]:
-        """The fingerprints of the converters and of `migrate`."""
-        return self._migration_codes()
+    def steps(self) -> Steps:
+        """The converters, `migrate` and `drops` of the class's own version."""
+        converters = {
+            field: ConverterStep(one.source, one.function.__name__, _body_checksum(one.function))
+            for field, one in self.shape.converters.items()
+        }
+        runs_migrate = self.runs_migrate(self.version - 1)
+        migrate = _body_checksum(self.shape.kind.migrate) if runs_migrate else None
+        return Steps(self.version, converters, migrate, sorted(self.shape.drops))
 
     def _migration_codes(self) -> list[int]:
+        """The fingerprints of the converters and of `migrate`."""
         codes = [fingerprint(converter.function) for converter in self.shape.converters.values()]
         codes += [fingerprint(self.shape.kind.migrate)] if self.has_migrate else []
         return codes
@@ -147,7 +170,12 @@ class Release:
     @cached_property
     def code(self) -> int:
         """A fingerprint of the schema, the migration's code, and the fields that it drops."""
-        return self._code_with(self.migration_codes)
+        return self._code_with(self._migration_codes())
+
+    @cached_property
+    def interface(self) -> int:
+        """A checksum of what the catalog's history records, and `code` leaves out."""
+        return catalog.checksum([self.current.commands, self.current.unannotated])
 
     def has_code(self, code: int) -> bool:
         """Whether a node that announces this `code` has the same class."""
@@ -237,6 +265,19 @@ class Release:
         """
         # The name must match the one in old logs, so it uses the legacy description at any level.
         return self._migration_summary(self.legacy.schema)
+
+
+def _body_checksum(function: Callable[..., object]) -> int:
+    """A checksum of a function's statements, or 0 if its source is unavailable.
+
+    Unlike a fingerprint, it stays the same if the function is copied to a file with other classes.
+    """
+    trees: list[Any] = [*map(tree_of, unwrapped(function))]
+    if not trees or None in trees:
+        return 0
+    bodies = (tree.body if isinstance(tree.body, list) else [tree.body] for tree in trees)
+    text = " ".join(serialized(ast.Module(body)) for body in bodies)
+    return zlib.crc32(text.encode(errors="surrogatepass")) or 1
 
 
 def _version_of_migrate(machine_class: type[Machine]) -> int:

@@ -164,6 +164,21 @@ def record_fields(where: str, described: Type) -> set[str]:
     return found
 
 
+def declared_paths(schema: Schema) -> frozenset[str]:
+    """The fields of a machine, and the paths of the fields of all its records."""
+    return frozenset(schema).union(*(record_fields(*pair) for pair in schema.items()))
+
+
+def alternatives_by_path(where: str, described: Type) -> dict[str, list[str]]:
+    """The names of the alternatives at each path in a type, as {"seats[].price": ["int"]}."""
+    found = {where: sorted(described)}
+    for parts in described.values():
+        for part, inner in parts.items():
+            if not part.startswith((DEFINES, REFERS)):
+                found |= alternatives_by_path(where + part.removesuffix(OPTIONAL), inner)
+    return found
+
+
 def field_of_path(path: str) -> str:
     """The machine's field in which a path lies: "users" for "users[].phone"."""
     return re.split(r"[.[]", path)[0]

@@ -35,6 +35,7 @@ class VersionStatus:
         failed = []
         running = []
         waiting = []
+        refused = []
         for name, lineage in self._lineages.items():
             if lineage.entry.problem:
                 failed.append(f"{name}: {lineage.entry.problem}")
@@ -42,9 +43,11 @@ class VersionStatus:
                 running.append(f"{name}: {progress}")
             if reason := self._why_waiting(lineage):
                 waiting.append(f"{name} waits for {reason}")
+            elif calls := _refused_calls(lineage):
+                refused.append(f"{name}: {calls}")
 
         fields = {"migrations_failed": failed, "migrations": running, "machines_waiting": waiting}
-        fields["machines_refused"] = conflicts
+        fields |= {"calls_waiting": refused, "machines_refused": conflicts}
         return {name: " ".join("; ".join(texts).split()) for name, texts in fields.items()}
 
     def _progress_of(self, name: str, entry: catalog.CatalogEntry) -> str:
@@ -60,7 +63,7 @@ class VersionStatus:
         return "freeing old data" if entry.spare else ""
 
     def _why_waiting(self, lineage: Lineage) -> str:
-        """If all our calls to a machine must wait for a migration, name that; or return "".
+        """If our calls to a machine must wait for a migration, name that; or return "".
 
         Load balancers avoid such a node, since nodes with the old release can still serve. Once all
         nodes have the new one, we return "": none is better than another, and a slow or failed
@@ -70,10 +73,12 @@ class VersionStatus:
             return "" if self._is_rolled_out(awaited) else f"the migration of {awaited}"
         if lineage.next is None or self._is_rolled_out(lineage.name):
             return ""
-        # The node is still of use if the class in charge accepts even one of the new class's calls.
-        for method in lineage.newest.shape.methods.values():
-            if method.serves(lineage.active) and not lineage.refusal(method.name):
-                return ""
+        # An old node is no better for commands that only the new class has.
+        old = lineage.releases.get(lineage.active)
+        waiting = lineage.waiting_commands()
+        is_useless = len(waiting) == len(lineage.newest.public_commands)
+        if old is not None and not is_useless and old.shape.methods.keys().isdisjoint(waiting):
+            return ""
         return f"its migration to version {lineage.newest.version}"
 
     def _is_rolled_out(self, machine: str) -> bool:
@@ -131,3 +136,10 @@ class VersionStatus:
             "backup": entry.backup,
             "removed": catalog.removed_with_data(databases, name),
         }
+
+
+def _refused_calls(lineage: Lineage) -> str:
+    """Name the calls of the newest class that get TryAgain until a migration has ended."""
+    if lineage.entry.is_frozen:
+        return "all writes"
+    return "all commands" if lineage.awaited() else ", ".join(lineage.waiting_commands())

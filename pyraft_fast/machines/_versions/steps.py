@@ -62,10 +62,6 @@ def step_words(lineage: Lineage, command: str, action: str, *arguments: Any) -> 
     return [command, lineage.name, lineage.entry.serial, action, *arguments]
 
 
-def _recorded_class(entry: CatalogEntry) -> tuple[Any, ...]:
-    return entry.version, entry.schema, entry.labels
-
-
 class MigrationSteps:
     """Applies one step. Each action returns the new catalog entry."""
 
@@ -111,7 +107,7 @@ class MigrationSteps:
             lineage.follow_catalog()
         if self._has_switched:
             self._announce_switch(lineage)
-        elif lineage is not None and _recorded_class(before) != _recorded_class(after):
+        elif lineage is not None and before.recorded_class != after.recorded_class:
             lineage.examine()
             lineage.start_views()
             if (lineage.active, lineage.conflict) != usable:

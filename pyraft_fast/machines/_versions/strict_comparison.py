@@ -9,11 +9,12 @@ get this comparison, as do the types of calls between releases, and classes in o
 
 from collections.abc import Iterator
 
-from pyraft_fast.machines._versions.alignment import OPTIONAL, Type, aligned, in_terms_of
+from pyraft_fast.machines._versions.alignment import CUSTOM, OPTIONAL, Type, aligned, in_terms_of
+from pyraft_fast.machines._versions.losses import Cause, Loss
 from pyraft_fast.machines._versions.schema import is_bare
 
 
-def strict_losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> list[str]:
+def strict_losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> list[Loss]:
     """`differences` for a whole field, where an `int` is not stored like an `int | None`."""
     found = list(differences(where, old, new, may_grow))
     # One is stored as it is and the other as msgpack, so here a wider type is a loss too.
@@ -22,7 +23,7 @@ def strict_losses(where: str, old: Type, new: Type | None, may_grow: bool = True
     return found
 
 
-def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) -> Iterator[str]:
+def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) -> Iterator[Loss]:
     """Why values stored as `old` cannot be used as `new`.
 
     With `may_grow`, new alternatives and new fields with a default do not count.
@@ -33,14 +34,14 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
     return _differences(where, old, new, may_grow)
 
 
-def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Iterator[str]:
+def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Iterator[Loss]:
     # Another release of pyraft-fast, msgspec or Python may have described the same type in other
     # words. This translates them, so that they do not count as a difference.
     old = in_terms_of(old, new or {})
     if new is None:
-        yield f"{where} is stored, but no longer declared"
+        yield undeclared(where)
     elif old.keys() - new.keys() or (not may_grow and new.keys() - old.keys()):
-        yield f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
+        yield retyped(where, old, new)
     else:
         for name, parts in old.items():
             # A field that gains or loses its default is still the same field, so we ignore the "?".
@@ -50,4 +51,21 @@ def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Ite
                 yield from _differences(where + part, schema, declared.get(part), may_grow)
             for part in declared:
                 if part not in stored and not (may_grow and part + OPTIONAL in new[name]):
-                    yield f"{where}{part} is declared, but not stored"
+                    yield unstored(where + part)
+
+
+def undeclared(path: str) -> Loss:
+    """The loss for a stored field that the class lacks."""
+    return Loss(Cause.UNDECLARED, path, f"{path} is stored, but no longer declared")
+
+
+def unstored(path: str) -> Loss:
+    """The loss for a declared field that stored records lack."""
+    return Loss(Cause.REQUIRED, path, f"{path} is declared, but not stored")
+
+
+def retyped(path: str, old: Type, new: Type) -> Loss:
+    """The loss for a path with other alternatives. A wider type is one only for its encoding."""
+    cause = Cause.NARROWED if old.keys() - new.keys() else Cause.RESHAPED
+    problem = f"{path} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
+    return Loss(cause, path, problem, was_opaque=CUSTOM in old)

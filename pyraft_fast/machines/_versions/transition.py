@@ -1,11 +1,17 @@
 """The facts about a class that takes over a stored state, on which its plan and migration rest."""
 
+from functools import cached_property
+
 from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._versions.carry_over import is_rollback
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses
+from pyraft_fast.machines._versions.history import Steps
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import TABLE
+from pyraft_fast.machines._versions.schema import TABLE, field_of_path
+from pyraft_fast.machines._versions.stored_paths import FieldData
 
 
 class Transition:
@@ -34,6 +40,23 @@ class Transition:
             for name, converter in sorted(self.converters.items())
             if name in release.tables and converter.source != name
         ]
+
+    @cached_property
+    def is_rollback(self) -> bool:
+        return not self.is_migration and is_rollback(self.release, self.old_entry)
+
+    @cached_property
+    def past(self) -> list[Steps]:
+        """The migrations that the data have been through, oldest first.
+
+        Where the catalog does not know one, we rely on the program's class of that version.
+        """
+        history = self.old_entry.history
+        known = [one.steps for one in self.lineage.releases.values() if not one.steps.is_empty]
+        by_version = {
+            one.version: one for one in (*known, *(history.migrations if history else ()))
+        }
+        return [by_version[at] for at in sorted(by_version) if 1 < at <= self.old_version]
 
     def store_name(self, field: str) -> str:
         return f"{self.lineage.name}.{field}"
@@ -69,7 +92,7 @@ class Transition:
         }
         names = filter(self.holds, sorted(self.release.schema.keys() - converted))
         reasons = {name: field_losses(self.release, name, self.old_entry) for name in names}
-        return {name: found for name, found in reasons.items() if found}
+        return {name: [*map(str, found)] for name, found in reasons.items() if found}
 
     # What `migrate` has done. These look at its write, which must be open and settled.
 
@@ -78,6 +101,25 @@ class Transition:
         view = self.release.view_of(field)
         names = {*view.assigned_names, *view.changes}
         return names if field in self.release.tables else names & {field}
+
+    def is_rewritten(self, field: str) -> bool:
+        """Whether `migrate` has written every unexpired value of a field."""
+        table, written = self.release.tables.get(field), self.written_names(field)
+        return field in written if table is None else written.issuperset(table.store.live_keys())
+
+    def has_filled(self, path: str) -> bool:
+        """Whether `migrate` has stored anything but the default at a path that the class adds."""
+        field = field_of_path(path)
+        written = self.written_names(field)
+        if path == field:
+            return bool(written)
+        start = field + "[]" * (field in self.release.tables)
+        default = self.release.description.defaults.get(field, {}).get(path.removeprefix(start))
+        changes = self.release.view_of(field).changes
+        stored = {name: changes[name] for name in written if changes.get(name) is not None}
+        data = FieldData(self.release.schema[field], stored)
+        values = (value for name in stored for value in data.values_of(field, name).get(path, ()))
+        return any(default is None or value != decode(default) for value in values)
 
     def is_replaced(self, field: str) -> bool:
         """Whether `migrate` has assigned or removed every unexpired value of a stored field."""

@@ -1,8 +1,10 @@
 """What a release does to one stored path, command or waiting timer, and whether it may."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, IntEnum
 from typing import NamedTuple
+
+from pyraft_fast.machines._versions.losses import Loss
 
 
 class Fate(Enum):
@@ -12,7 +14,9 @@ class Fate(Enum):
     NEW = "new"
     READ_AGAIN = "read again"  # a removed field is declared again, and gets its data back
     WIDENED = "widened"
-    RETYPED = "has another type"  # in an empty field, or through a rollback
+    OLD_DEFAULT = "keeps its default"  # a single value that no write has assigned
+    EMPTY = "is never set"  # None in all records, beside a field that the release removes
+    RETYPED = "has another type"  # that all its values fit
     RENAMED = "has other names"
     CONVERTED = "converted"
     MOVED = "moved"
@@ -26,13 +30,11 @@ class Fate(Enum):
 
 
 class Severity(IntEnum):
-    """Who objects to a verdict."""
+    """Whether a verdict passes. The check of a release and every node act on it alike."""
 
     NONE = 0
-    NOTE = 1  # the check of a release warns
-    WARNING = 2  # a node warns too
-    UNACCOUNTED = 3  # the check fails, but a node only warns, since the release may be right
-    REFUSED = 4  # by the check, and by every node
+    NOTE = 1  # it passes, since nothing is misread, but its reasons are shown
+    REFUSED = 2
 
 
 class Verdict(NamedTuple):
@@ -40,6 +42,7 @@ class Verdict(NamedTuple):
 
     The empty path stands for the whole machine. Each reason ends with the line that would settle
     it. A new field has a `declaration` if the program has yet to say that it is not a renamed one.
+    `losses` has the findings behind the reasons, if a field's type does not fit.
     """
 
     path: str
@@ -47,6 +50,7 @@ class Verdict(NamedTuple):
     severity: Severity = Severity.NONE
     reasons: Sequence[str] = ()
     declaration: str = ""
+    losses: Sequence[Loss] = ()
 
 
 def refused(path: str, *reasons: str, fate: Fate = Fate.MISREAD) -> Verdict:
@@ -54,6 +58,11 @@ def refused(path: str, *reasons: str, fate: Fate = Fate.MISREAD) -> Verdict:
     return Verdict(path, fate, Severity.REFUSED, reasons)
 
 
-def warned(path: str, fate: Fate, reason: str) -> Verdict:
-    """A verdict that is safe for the data, but probably not what the author meant."""
-    return Verdict(path, fate, Severity.WARNING, [reason])
+def noted(path: str, fate: Fate, reason: str) -> Verdict:
+    """A verdict that passes, but that the author should know of."""
+    return Verdict(path, fate, Severity.NOTE, [reason])
+
+
+def reasons_in(verdicts: Iterable[Verdict], severity: Severity) -> list[str]:
+    """The reasons of the verdicts that have this severity."""
+    return [reason for one in verdicts if one.severity is severity for reason in one.reasons]

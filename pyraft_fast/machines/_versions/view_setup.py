@@ -6,6 +6,7 @@ changes, we work out what it means for each view, and leave the result in the vi
 - `is_incomplete`: an item may lack a generated default, and a read that meets one gets TryAgain.
 - `defaults` and `first_defaults` give missing values the default that they have had so far.
 - `conversion` finds an item's converted value while the store still has the old one.
+- Where an int has become a Decimal, whole numbers are still stored as ints.
 - `may_drop`: writes delete the records' fields that `drops` names.
 - `retyped` has the empty fields whose type this class changes. Writes to them get TryAgain until
   the class is recorded, since other nodes could not read the values.
@@ -17,10 +18,11 @@ from pyraft_fast._base.serialization import unpackb
 from pyraft_fast.machines._versions.carry_over import (
     complete_fields,
     first_defaults_of,
+    former_integers,
     kept_fields,
     retyped_fields,
 )
-from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.catalog import CatalogEntry, common_spelling
 from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
@@ -31,6 +33,7 @@ from pyraft_fast.machines._versions.schema import record_fields
 def set_up_views(release: Release, entry: CatalogEntry) -> None:
     """Set the defaults, conversions and `may_drop` of a class's views."""
     _set_up_defaults(release, entry)
+    _set_up_integers(release, entry)
 
     for name, table in release.tables.items():
         if release.version != entry.version or name not in entry.converting:
@@ -49,6 +52,13 @@ def block_retyped_fields(release: Release, entry: CatalogEntry) -> None:
     release.machine._fields.retyped = retyped - release.tables.keys()
     for name, table in release.tables.items():
         table.retyped = {table.store_name} if name in retyped else set()
+
+
+def _set_up_integers(release: Release, entry: CatalogEntry) -> None:
+    """Keep whole numbers readable for the class with `int`, in the rollout and after a rollback."""
+    paths = {*map(common_spelling, former_integers(release, entry))}
+    for path, codec in release.decimals:
+        codec.store_integers(path in paths)
 
 
 def _set_up_defaults(release: Release, entry: CatalogEntry) -> None:
@@ -79,7 +89,17 @@ def _kept_defaults(release: Release, entry: CatalogEntry) -> dict[str, Any]:
     dropped = {*release.shape.drops} & release.schema.keys() & entry.schema.keys()
     names = kept_fields(release, entry)
     names |= {name for name in dropped if not field_losses(release, name, entry)}
-    return {name: unpackb(default) for name, default in defaults.items() if name in names}
+    kept = {name: unpackb(default) for name, default in defaults.items() if name in names}
+    # If a `str` has become an enum, its old default may be no member.
+    forms = release.shape.fields
+    retyped = {
+        name for name in kept if name in forms and entry.schema[name] != release.schema[name]
+    }
+    return {
+        name: kept[name]
+        for name in kept
+        if name not in retyped or forms[name].can_fetch(kept[name])
+    }
 
 
 def _set_up_first_defaults(release: Release, entry: CatalogEntry) -> None:

@@ -2,6 +2,7 @@
 
 from dataclasses import make_dataclass
 from enum import Enum
+from types import FunctionType
 from typing import Any
 
 from pyraft_fast import write
@@ -10,6 +11,13 @@ from tests.unit.machines.bench import Bench, machine
 
 def account(*fields: Any, **options: Any) -> Any:
     return make_dataclass("Account", [("cents", int), *fields], **options)
+
+
+def renamed(function: Any, name: str) -> Any:
+    """A copy of a converter, whose own name says that it is meant to run again."""
+    copy = FunctionType(function.__code__, function.__globals__, name, None, function.__closure__)
+    copy.__annotations__ = function.__annotations__
+    return copy
 
 
 def holding(kind, value) -> Bench:

@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from pyraft_fast import raft
+from pyraft_fast._commands.fingerprint import module_tree
 from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
@@ -134,6 +135,7 @@ def load(tmp_path, monkeypatch):
     def forget():
         for name in ("parts", "program"):
             sys.modules.pop(name, None)
+        module_tree.cache_clear()
 
     yield load
     forget()

@@ -65,9 +65,8 @@ def test_the_work_of_filling_grows_only_with_the_items(monkeypatch) -> None:
 def test_an_argument_that_would_become_another_member_is_reported(since, count) -> None:
     before = Bench(renting("VIOLIN CELLO")).migrate()
     bench = Bench(renting("VIOLIN VIOLA CELLO", since, version=2), before=before)
-    logged = bench.versions.warnings()
-    for texts in logged, forecast(bench.store, bench.versions, {})["refused"]:
-        assert "".join(texts).count("has CELLO sent as 2, but declared as 3") == count
+    refused = forecast(bench.store, bench.versions, {})["refused"]
+    assert "".join(refused).count("has CELLO sent as 2, but declared as 3") == count
 
 
 def test_a_filling_that_has_not_ended_is_announced() -> None:
@@ -111,10 +110,10 @@ def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(pla
     both = {key(1, "gold"): 3, key(1, "black"): 8}
     stored = {"set": {"a": {*both}}, "dict": {"a": both}, "table": both}[place]
     first.migrate()(lambda m: m.t.update(stored))
-    assert not forecast(first.store, first.versions, {})["warnings"]
+    assert not forecast(first.store, first.versions, {})["refused"]
     key, second = start(False, first)
-    [warning] = forecast(second.store, second.versions, {})["warnings"]
-    assert "cannot use 1 of the values in m.t" in warning
+    [refusal] = forecast(second.store, second.versions, {})["refused"]
+    assert "cannot use 1 of the values in m.t" in refusal
     if place == "table":
         second(lambda m: key(1, "red") in m.t)
         assert "m.t has several keys that equal" in caplog.text
@@ -127,8 +126,8 @@ def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(pla
 def test_a_new_default_that_does_not_fit_its_type_is_reported(default, count) -> None:
     kind = machine({"t": dict[str, account(("note", str, default))]})
     bench = Bench(kind, before=holding(account(), account()(1)))
-    warnings = forecast(bench.store, bench.versions, {})["warnings"]
-    assert ["$.note" in warning for warning in warnings] == [True] * count
+    refused = forecast(bench.store, bench.versions, {})["refused"]
+    assert ["$.note" in refusal for refusal in refused] == [True] * count
 
 
 def test_the_removal_of_an_empty_field_of_timers_is_warned_about() -> None:

@@ -18,7 +18,7 @@ cdef class Scalar(Codec):
     cdef set _readable_zones
     cdef bint _has_datetime, _has_decimal
     cdef object _likeliest_class, _verbatim_class, _decode, _decode_strictly
-    cdef bint _may_be_untyped
+    cdef bint _may_be_untyped, _stores_integers
 
     cdef _lower_undeclared(self, value, Purpose purpose)
     cdef _spelled(self, value, Purpose purpose)

@@ -66,6 +66,12 @@ def _is_among(cls: Any, classes: tuple[type, ...]) -> bool:
     return False
 
 
+def _is_integer(value: Decimal) -> bool:
+    """Whether a Decimal comes back exactly from an int that msgpack can hold. 1.0 and -0 do not."""
+    has_no_places = value.as_tuple().exponent == 0
+    return has_no_places and -(2**63) <= value < 2**64 and bool(value or not value.is_signed())
+
+
 class Scalar(Codec):
     """A scalar type, or a union of such types, like `int | str | None`."""
 
@@ -114,7 +120,7 @@ class Scalar(Codec):
             bool in classes and len(classes - {type(None)}) + len(self._members) > 1
         )
 
-        self._may_be_untyped = False
+        self._may_be_untyped = self._stores_integers = False
         self._decode = msgspec.msgpack.Decoder(hint, strict=False).decode
         self._decode_strictly = msgspec.msgpack.Decoder(hint).decode
 
@@ -206,6 +212,8 @@ class Scalar(Codec):
                 raise TypeError(DECIMAL_NAN)
             if purpose.is_key:
                 return standard_values.without_zeros(value)
+            if self._stores_integers and purpose.is_stored and _is_integer(value):
+                return int(value)
 
             # Outside the state, only arguments and answers between Python programs are lowered with
             # `has_zones`. Their ints may travel as text, like decimals. A stored int is never text,
@@ -292,6 +300,10 @@ class Scalar(Codec):
     def allow_untyped(self) -> None:
         """Load any data that can be converted, since they may have been stored as `Any`."""
         self._may_be_untyped = True
+
+    def store_integers(self, is_on: bool) -> None:
+        """Store whole Decimals as ints, for a release that still declares `int` here."""
+        self._stores_integers = is_on
 
     def _lift_text(self, text: str, purpose: Purpose) -> Any:
         """The value of a text that msgspec would misread, or None.

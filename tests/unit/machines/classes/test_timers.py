@@ -342,17 +342,11 @@ class Smaller(Machine, name="desk"):
         return [timer.error for timer in self.timers.values()]
 
 
-def test_a_release_without_the_command_is_told_and_keeps_the_timer(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_release_without_the_command_is_refused_and_keeps_the_timer(cluster: Cluster) -> None:
     cluster[Desk].plan("a", 60)
-    cluster.upgrade(Smaller)
-    cluster._replicas[1].timers.second_passed(False)  # as while it catches up
-    assert "which is no write" not in caplog.text
-    cluster._replicas[1].timers.second_passed(True)
-    assert "desk.timers has 1 waiting for 'ring', which is no write of this program" in caplog.text
+    with pytest.raises(CommandError, match="has a timer for 'ring'"):
+        cluster.upgrade(Smaller)
     cluster.pass_time(60.5)
-    assert cluster[Smaller].errors() == ["this program has no write called 'ring'"]
     cluster.upgrade(Desk)
     cluster.pass_time(5)
     assert cluster[Desk].names() == ["a"]

@@ -277,7 +277,10 @@ def test_a_single_value_that_was_never_set_keeps_its_first_default() -> None:
     fields = {"currency": str, "limit": int, "unused": int}
     old = Bench(machine(fields, {"currency": "EUR", "limit": 1, "unused": 1})).migrate()
     old(lambda m: setattr(m, "limit", 2))
-    run = release(old, {"currency": str, "limit": int}, {"currency": "USD", "limit": 3}).migrate()
+    run = Bench(
+        machine({"currency": str, "limit": int}, {"currency": "USD", "limit": 3}), before=old
+    )
+    run.migrate()
     assert run(lambda m: (m.currency, m.limit)) == ("EUR", 2)
     (warning,) = run.versions.warnings()
     assert warning.startswith("m.currency keeps the default that it has had so far")

@@ -10,7 +10,7 @@ import pydantic
 import pytest
 
 from pyraft_fast import Stored, read, write
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
@@ -151,7 +151,9 @@ def test_a_rollback_refuses_a_value_of_the_wider_type(narrow, wide, value):
 
     second = version(wide, version(narrow, None).migrate()).migrate()
     second(lambda m: m.t.update(a={"x": value}))
-    first = version(narrow, second).migrate()
+    first = version(narrow, second)
+    with pytest.raises(CommandError, match=r"t\['a'\] cannot be read"):
+        first.migrate()
     with pytest.raises(TryAgain, match="only another release"):
         first(lambda m: m.t["a"])
     assert version(wide, first).migrate()(lambda m: m.t["a"].x) == value

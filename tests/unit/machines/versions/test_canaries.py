@@ -1,6 +1,6 @@
 """A canary is a release on only some nodes. It is never recorded, but its data stay."""
 
-from dataclasses import make_dataclass
+from dataclasses import make_dataclass, replace
 from enum import Enum
 from typing import NamedTuple, TypedDict
 
@@ -81,7 +81,7 @@ def test_a_canary_reserves_the_enum_numbers_of_its_timers():
     old = Bench(mailer("MAIL")).migrate()
     canary = Bench(mailer("MAIL PUSH"), before=old).lineage.newest
     entry = old.lineage.entry.but(withdrawn=with_new_members(canary, old.lineage.entry))
-    assert "may hold PUSH as 2" in losses("MAIL LETTER")[0]
+    assert "may hold PUSH as 2" in losses("MAIL LETTER")[0].problem
     assert not losses("MAIL PUSH LETTER")
 
 
@@ -97,7 +97,11 @@ def test_a_converted_timer_keeps_the_unknown_fields_of_its_arguments(make):
     old = Bench(machine({"t": Timers}, reminding(list[long]))).migrate()
     old(lambda m: m.t.after(5, key="a").remind([long(id=1, phone="555")]))
 
-    new = release(old, {"t": Timers}, reminding(list[short]) | converter(Timer, "t")).migrate()
+    def copied(old: Timer) -> Timer:
+        return replace(old)
+
+    body = reminding(list[short]) | {"step": converts("t")(copied)}
+    new = release(old, {"t": Timers}, body).migrate()
     assert new(lambda m: m.t["a"].arguments) == old(lambda m: m.t["a"].arguments)
 
 

@@ -43,20 +43,32 @@ def snapshots(monkeypatch):
     return saved
 
 
-def test_a_drop_beside_a_new_field_is_reported_and_its_data_are_saved(old, snapshots):
+def test_a_drop_beside_a_new_field_is_refused_by_the_check_and_by_a_node(old):
     new = dropping(old, CENTS)
-    (warning,) = new.versions.warnings()
-    assert "deletes t[].euros from m, but these data have never had m.t[].cents" in warning
-
-    assert b"euros" not in new.migrate()(lambda m: m.t.data["a"])
-    assert [b"euros" in seat for seat in snapshots] == [True]
-    assert not new.versions.warnings()
+    (refusal,) = forecast(new.store, new.versions, {})["refused"]
+    assert "deletes m.t[].euros, but these data have never had m.t[].cents" in refusal
+    assert new.versions.conflicts() == [refusal]
+    assert b"euros" in new(lambda m: m.t.data["a"])
 
 
-def test_the_check_before_a_deploy_gives_the_same_warning(old):
-    new = dropping(old, CENTS)
-    (warning,) = new.versions.warnings()
-    assert forecast(new.store, new.versions, {})["warnings"] == [warning]
+@pytest.mark.parametrize("drops", [[], ["t[].euros"]])
+def test_the_last_step_is_refused_until_every_item_is_filled(old, drops):
+    added = deployed(old, EUROS, CENTS).migrate()
+    added(lambda m: m.t.update(b={"euros": 2, "cents": 200}))
+    with pytest.raises(CommandError, match=r"cents is still None, as in t\['a'\]; fill it first"):
+        deployed(added, ("cents", int | None), drops=drops).migrate()
+
+    # With its default, the field may well be None. The plan shows it if no item has a value.
+    for key, is_shown in ("c", False), ("b", True):
+        added(lambda m, key=key: m.t.pop(key, None))
+        last = deployed(added, CENTS, drops=drops)
+        found = forecast(last.store, last.versions, {})
+        assert not found["refused"]
+        assert ("1 item, all null" in str(found["changes"])) == is_shown
+
+
+def test_a_field_may_be_added_while_a_drop_that_has_run_is_still_listed(old):
+    assert dropping(dropping(old).migrate(), CENTS).migrate()(lambda m: m.t["a"].cents) is None
 
 
 def test_a_drop_that_looks_harmless_saves_its_data_too(old, snapshots):

@@ -122,7 +122,10 @@ def test_a_similar_name_with_another_type_is_taken_for_a_rename(cluster: Cluster
 
 def test_an_unrelated_field_may_come_as_another_goes(cluster: Cluster) -> None:
     source = PROGRAM.replace("votes: int = 0", "votes: str = ''").replace("votes", "note")
-    assert "note=''" in deployed(cluster, source)
+    with pytest.raises(CommandError, match="If they are unrelated") as refusal:
+        deployed(cluster, source)
+    line = re.findall(r"`(note: .*?)`", str(refusal.value))[0]
+    assert "note=''" in deployed(cluster, source.replace("note: str", line))
 
 
 def test_a_rename_to_a_name_that_was_rolled_back_is_refused(cluster: Cluster) -> None:
@@ -164,7 +167,7 @@ def test_the_name_that_is_advised_for_a_new_field_holds_no_other_data() -> None:
     removed = {"t[].phone": {"int": {}}, "t[].phone2": {"str": {}}}
     evolution = Evolution(removed, {}, ())
     evolution.bring_back("t[].phone", {"str": {}})
-    assert '`phone: Annotated[str, Stored(name="phone3")]`' in evolution.losses[0]
+    assert '`phone: Annotated[str, Stored(name="phone3")]`' in evolution.losses[0].advice
 
 
 def test_drops_deletes_a_removed_field_and_frees_its_name(cluster: Cluster) -> None:
@@ -176,7 +179,8 @@ def test_drops_deletes_a_removed_field_and_frees_its_name(cluster: Cluster) -> N
 
 
 def test_drops_also_deletes_what_a_record_has_taken_to_another_dict(cluster: Cluster) -> None:
-    both = PROGRAM.replace("    opened:", "    closed: dict[int, Ticket]\n    opened:").replace(
+    closed = "    closed: Annotated[dict[int, Ticket], Stored(name='closed')]\n"
+    both = PROGRAM.replace("    opened:", f"{closed}    opened:").replace(
         "repr([self.tickets[1],", "repr([self.tickets[1], self.closed,"
     )
     both += "    @write\n    def close(self) -> None: self.closed[1] = self.tickets[1]\n"
@@ -260,10 +264,13 @@ def test_a_simple_value_can_be_widened_and_never_reads_wrong(wider: Any, value: 
     new = Bench(machine({"t": dict[str, wider], "n": wider}, {"n": 1}), before=old).migrate()
     assert new(lambda m: repr([m.t["a"], m.n])) == ("[5.0, 1.0]" if wider is float else "[5, 1]")
     new(lambda m: m.t.update(b=6, c=value))
-    back = Bench(narrow, before=new).migrate()
-    assert back(lambda m: repr([m.t["a"], m.t["b"]])) == "[5, 6]"
+    back = Bench(narrow, before=new)
     with pytest.raises(TryAgain, match="only another release"):
         back(lambda m: m.t["c"])
+    with pytest.raises(CommandError, match=r"t\['c'\] cannot be read.*correct or delete"):
+        back.migrate()
+    back(lambda m: m.t.__delitem__("c"))
+    assert back.migrate()(lambda m: repr([m.t["a"], m.t["b"]])) == "[5, 6]"
 
 
 def test_an_assigned_item_keeps_unknown_fields_unless_its_key_was_removed() -> None:
@@ -460,12 +467,12 @@ def test_a_timer_whose_argument_was_renamed_waits_for_the_advice() -> None:
     with Cluster(first := desk(timed), nodes=1) as cluster:
         cluster[first].fill()
         cluster[first].later()
-        deployed(cluster, renamed)
-        [why] = cluster.leader.node.machines.versions.misfit_timers()
+        with pytest.raises(CommandError, match="has a timer for 'post'") as refusal:
+            deployed(cluster, renamed)
         cluster.pass_time(6)
-        line = re.findall(r"Stored\(.*?\)", why)[0]
+        line = re.findall(r"Stored\(.*?\)", str(refusal.value))[0]
         fixed = renamed.replace("body: str", f"body: Annotated[str, {line}]")
-        assert "jam" in deployed(cluster, fixed)
+        deployed(cluster, fixed)
         cluster.pass_time(10)
         assert "title='hi'" in deployed(cluster, fixed)
 
@@ -634,7 +641,7 @@ def test_a_change_that_would_mix_up_values_is_refused(old: Any, new: Any, messag
         Bench(machine({"t": set[new]}), before=before).migrate()
 
 
-def test_parameters_cannot_change_places_while_a_timer_waits() -> None:
+def test_parameters_cannot_change_places() -> None:
     move = "    timers: Timers\n    @write\n    def move(self, one: int, two: int) -> None:\n"
     timed = PROGRAM + move + "        if one: self.timers.after(5).move(one=0, two=0)"
     swapped = desk(timed.replace("one: int, two: int", "two: int, one: int"))
@@ -644,7 +651,8 @@ def test_parameters_cannot_change_places_while_a_timer_waits() -> None:
             cluster.upgrade(swapped)
         cluster.upgrade(first)
         cluster.pass_time(6)
-        cluster.upgrade(swapped)
+        with pytest.raises(CommandError, match="callers would be misread"):
+            cluster.upgrade(swapped)
 
 
 def test_a_leader_returns_a_call_whose_parameters_have_changed_places() -> None:
@@ -672,7 +680,7 @@ def test_a_key_inside_an_item_cannot_gain_a_field() -> None:
     old, new = (describe(ValueType(dict[kind, int], "t").codec) for kind in (OLD, NEW))
     evolution = Evolution({}, {}, ())
     evolution.compare_field("t", old, new)
-    assert evolution.losses == ["t.keys().b is new, but keys are stored without it"]
+    assert [*map(str, evolution.losses)] == ["t.keys().b is new, but keys are stored without it"]
 
 
 def test_an_older_release_does_not_merge_the_elements_of_a_set() -> None:
@@ -705,14 +713,17 @@ def test_a_converter_runs_once_wherever_it_is_declared(cluster: Cluster, source:
     assert deployed(cluster, source + third) == SHOWN.replace("7", "700")
 
 
-def test_a_mixins_migrate_that_would_run_again_is_reported() -> None:
-    general = type("General", (), {"migrate": lambda self, version: None})
+def test_a_mixins_migrate_does_not_run_again() -> None:
+    def migrate(self, version: int) -> None:
+        self.n *= 100
+
     first = machine({"n": int}, {"n": 1})
+    general = type("General", (), {"migrate": migrate})
     second = type("M", (general, first), {}, version=2, earlier=[first])
     third = type("M", (second,), {}, version=3, earlier=[second])
-    before = Bench(first).migrate()
-    assert not Bench(second, before=before).versions.warnings()
-    assert "runs again for version 3" in Bench(third, before=before).versions.warnings()[0]
+    before = Bench(second, before=Bench(first).migrate()).migrate()
+    with pytest.raises(CommandError, match="has run for version 2"):
+        Bench(third, before=before).migrate()
 
 
 def test_a_write_cannot_take_an_unreadable_item_for_a_missing_one() -> None:
@@ -726,7 +737,7 @@ def test_a_write_cannot_take_an_unreadable_item_for_a_missing_one() -> None:
     wide = Bench(machine({"t": dict[str, int | None]}), before=Bench(narrow).migrate()).migrate()
     wide(lambda m: m.t.update(a=None))
     with pytest.raises(TryAgain, match="only another release"):
-        Bench(narrow, before=wide).migrate().command("m.deposit")
+        Bench(narrow, before=wide).command("m.deposit")
 
 
 NARROW, WIDE = Enum("State", "NEW"), Enum("State", "NEW REFUNDED")
@@ -746,7 +757,7 @@ def test_no_index_overlooks_an_item_of_another_release(narrow, wide, value, is_a
     (first, old), (second, new) = shop(narrow), shop(wide)
     after = Bench(second, before=Bench(first).migrate()).migrate()
     after(lambda m: m.t.update(a=new(7, value)))
-    back, usual = Bench(first, before=after).migrate(), "new" if narrow is str else NARROW.NEW
+    back, usual = Bench(first, before=after), "new" if narrow is str else NARROW.NEW
     for query in (lambda m: m.by_invoice.get(7), lambda m: m.by_state.count()):
         with pytest.raises(TryAgain, match="only another release"):
             back(query)
@@ -762,7 +773,7 @@ def test_a_loop_cannot_overlook_a_key_of_another_release(walk) -> None:
     wide = Bench(machine({"t": dict[WIDE, int]}), before=Bench(narrow).migrate()).migrate()
     wide(lambda m: m.t.update({WIDE.REFUNDED: 1}))
     with pytest.raises(TryAgain, match=r"a key of m\.t"):
-        Bench(narrow, before=wide).migrate()(lambda m: walk(m.t))
+        Bench(narrow, before=wide)(lambda m: walk(m.t))
 
 
 def test_a_converter_must_name_its_field() -> None:

@@ -14,6 +14,7 @@ from pyraft_fast import Table, converts
 from pyraft_fast.errors import CommandError
 from tests.support.thresholds import draw_thresholds, using
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import renamed
 
 
 @dataclass
@@ -47,6 +48,10 @@ STATEMENTS = (
 )
 
 
+def same_order(old: Order) -> Order:
+    return old
+
+
 def double_order(old: Order) -> Order:
     return Order(2 * old.price, old.note)
 
@@ -63,21 +68,26 @@ class Version:
         self.names = dict(before.names) if before else {"orders": "orders", "due": "due"}
         self.record = rng.choice([Order, ShortOrder]) if before and not is_last else Order
         self.converted, self.source, self.fails = [], "", False
-        self.drops = ["counts"] if before and rng.random() < 0.2 else []
+        self.drops = ["counts"] if before and rng.random() < 0.2 and not before.drops else []
 
         body = {"total": 0}
         for field, function in {"orders": double_order, "due": double_amounts}.items():
             if before and rng.random() < 0.5 and self.record is Order:
                 self.converted.append(field)
                 self.names[field] = rng.choice([before.names[field], f"{field}_{self.number}"])
-                body[f"to_{field}"] = converts(self.names[field], before.names[field])(function)
+                body[f"to_{field}"] = converts(self.names[field], before.names[field])(
+                    renamed(function, f"{field}_to_{self.number}")
+                )
+        if "orders" in self.converted:
+            body["to_holds"] = converts("holds")(renamed(same_order, f"holds_to_{self.number}"))
         if before and rng.random() < 0.8:
             lines = [draw(rng) for _ in range(3)]
             if self.record is ShortOrder and any("m.orders = " in line for line in lines):
                 # A new record in an assigned dict gets the note of the item that had its key.
                 lines = [line for line in lines if "Record" not in line]
             self.source = "\n".join(line for line in lines if not (self.drops and "counts" in line))
-            body["migrate"] = lambda m, version: self.migrate(m)
+            # Each version has code of its own, or it would be taken for a copy of the last.
+            body["migrate"] = eval("lambda m, version: self.migrate(m)", {"self": self})
 
         fields = {
             self.names["orders"]: dict[int, self.record],

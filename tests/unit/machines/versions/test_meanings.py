@@ -6,16 +6,16 @@ from dataclasses import dataclass, make_dataclass, replace
 from datetime import UTC, date, datetime, time
 from decimal import Decimal, getcontext, localcontext
 from enum import Enum, Flag, IntEnum
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 import pytest
 from pydantic import create_model
 
-from pyraft_fast import Index, Machine, Table, Timer, Timers, converts, read, write
-from pyraft_fast._tools.replay.forecast import forecast
+from pyraft_fast import Index, Machine, Stored, Table, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -250,21 +250,20 @@ def test_the_number_of_a_member_that_was_rolled_back_is_not_reused() -> None:
     def deployed(kind, before):
         return Bench(machine({"t": dict[str, kind]}), before=before).migrate()
 
-    second = deployed(OLD, holding(FIRST, FIRST.BOOKED))
-    second(lambda m: m.t.update(a=OLD.CANCELLED))
-    first = deployed(FIRST, second)
+    first = deployed(FIRST, deployed(OLD, holding(FIRST, FIRST.BOOKED)))
+    first.store.databases.enter("m.t").data["a"] = encode(2)  # a late write of the last new node
     with pytest.raises(CommandError, match=r"may hold CANCELLED as 2.*declare that member again"):
         deployed(NEW, first)
     advised = Enum("Advised", "BOOKED CANCELLED PAID")
     assert deployed(advised, first)(lambda m: m.t["a"]) is advised.CANCELLED
 
 
-def test_the_number_of_a_member_that_waits_in_a_timer_is_not_reused() -> None:
-    with Cluster(second := timed(OLD), nodes=1) as cluster:
+def test_a_member_that_waits_in_a_timer_cannot_be_rolled_back() -> None:
+    with Cluster(timed(FIRST), nodes=1) as cluster:
+        cluster.upgrade(second := timed(OLD))
         cluster[second].plan(OLD.CANCELLED)
-        cluster.upgrade(timed(FIRST))
-        with pytest.raises(CommandError, match=r"may hold CANCELLED as 2.*declare that member"):
-            cluster.upgrade(timed(Enum("Reused", "BOOKED PAID")))
+        with pytest.raises(CommandError, match="has a timer for 'fire'"):
+            cluster.upgrade(timed(FIRST))
         cluster.upgrade(third := timed(Enum("Advised", "BOOKED CANCELLED PAID")))
         cluster.pass_time(101)
         assert cluster[third].get() == ["<Advised.CANCELLED: 2>"]
@@ -272,7 +271,7 @@ def test_the_number_of_a_member_that_waits_in_a_timer_is_not_reused() -> None:
 
 def test_an_enum_that_is_only_an_argument_keeps_its_numbers() -> None:
     before = Bench(renting("VIOLIN CELLO")).migrate()
-    with pytest.raises(CommandError, match=r"has CELLO sent as 2, but declared as 3.*version 2"):
+    with pytest.raises(CommandError, match=r"has CELLO sent as 2, but declared as 3.*a new name"):
         Bench(renting("VIOLIN VIOLA CELLO"), before=before).migrate()
     assert not Bench(renting("VIOLIN CELLO VIOLA"), before=before).migrate().lineage.conflict
 
@@ -491,6 +490,8 @@ def timed(kind, body=(), since=0, **options):
     ],
 )
 def test_a_waiting_timer_is_never_misread(old, value, new, message, is_migration) -> None:
+    if is_migration and old is not OLD:  # the callers' verdict comes before the timers' there
+        message = "callers would be misread.*since=2"
     with Cluster(first := timed(old), nodes=1) as cluster:
         cluster[first].plan(value)
         options = {"since": 1, "version": 2, "earlier": [first]} if is_migration else {}
@@ -502,25 +503,22 @@ def test_a_migration_is_refused_if_a_record_in_a_timer_has_one_field_in_place_of
     old, new = account(("euros", float)), account(("price", int, 0))
     with Cluster(first := timed(old), nodes=1) as cluster:
         cluster[first].plan(old(1, 19.99))
-        with pytest.raises(CommandError, match=r"the field price instead; change them with @conv"):
+        with pytest.raises(CommandError, match=r"value.price in place of value.euros"):
             cluster.upgrade(timed(new, since=1, version=2, earlier=[first]))
 
 
-def test_timers_that_a_release_has_left_behind_can_be_converted_as_advised() -> None:
+def test_timers_that_stand_in_the_way_of_a_release_can_be_converted() -> None:
     def step(old: Timer) -> Timer:
         return replace(old, arguments=[{"cents": 1, "weight": old.arguments[0]["kg"]}])
 
     old, new = account(("kg", int, 0)), account(("weight", int, 0))
     with Cluster(first := timed(old), nodes=1) as cluster:
         cluster[first].plan(old(1, 7))
-        cluster.upgrade(second := timed(new))
-        cluster.pass_time(101)
-        assert "convert the timers too" in str(
-            cluster.command("RAFT.TIMERS", "m.timers", "FAILING")
-        )
-        third = timed(new, {"step": converts("timers")(step)}, version=2, earlier=[second])
+        with pytest.raises(CommandError, match=r"value\.weight in place of value\.kg"):
+            cluster.upgrade(timed(new))
+        third = timed(new, {"step": converts("timers")(step)}, version=2, earlier=[first])
         cluster.upgrade(third)
-        cluster.pass_time(10)
+        cluster.pass_time(101)
         assert cluster[third].get() == ["Account(cents=1, weight=7)"]
 
 
@@ -602,20 +600,16 @@ def test_a_converter_cannot_overlook_a_timer_that_would_be_misread() -> None:
 
 
 @pytest.mark.parametrize("is_marked", [False, True])
-def test_the_check_asks_about_a_passed_timer_whose_write_has_a_new_since(is_marked) -> None:
-    """A node runs that migration, since the new `since` may concern only the write's answer."""
-
+def test_a_passed_timer_is_refused_if_its_write_has_a_new_since(is_marked) -> None:
     def converted(step):
         step = converts("timers")(typed(step, old=Timer))
         return timed(int, {"step": step}, 2 if is_marked else 0, version=2, earlier=[first])
 
     with Cluster(first := timed(int), nodes=1) as cluster:
         cluster[first].plan(25)
-        second = converted(lambda old: old)
-        refused = "".join(cluster.plan(second)["refused"])
-        assert ("marked since=2" in refused and "return a copy" in refused) == is_marked
-        assert cluster.plan(converted(lambda old: replace(old)))["refused"] == []
-        cluster.upgrade(second)
+        with pytest.raises(CommandError, match=r"has since=2.*return a copy"):
+            cluster.upgrade(converted(lambda old: old))
+        cluster.upgrade(second := converted(lambda old: replace(old)))
         cluster.pass_time(101)
         assert cluster[second].get() == ["25"]
 
@@ -668,54 +662,10 @@ def test_a_held_timer_does_not_run_because_its_field_is_moved() -> None:
 def test_a_record_in_a_timer_keeps_the_first_default_of_a_new_field() -> None:
     with Cluster(first := timed(old := account(("note", str))), nodes=1) as cluster:
         cluster[first].plan(old(1, "kept"))
-        cluster.upgrade(timed(account(("fee", int, 1))))
-        cluster.upgrade(third := timed(account(("note", str), ("fee", int, 5))))
+        cluster.upgrade(timed(account(("fee", Annotated[int, Stored(name="fee")], 1))))
+        cluster.upgrade(third := timed(account(("note", str, ""), ("fee", int, 5))))
         cluster.pass_time(101)
         assert cluster[third].get() == ["Account(cents=1, note='kept', fee=1)"]
-
-
-def test_a_converter_that_was_copied_into_the_next_version_is_reported(caplog) -> None:
-    def to_cents(old: int) -> int:
-        return old * 100
-
-    def next_of(before: Bench) -> Bench:
-        return release(before, {"t": dict[str, int]}, {"step": converts("t")(to_cents)}).migrate()
-
-    second = next_of(holding(int, 5))
-    assert "a second time" not in caplog.text
-    next_of(second)
-    assert "step is also in the version before" in caplog.text
-
-
-def test_a_migrate_that_was_copied_into_the_next_version_is_reported(caplog) -> None:
-    def bonus(self, version):
-        self.t["bonus"] = self.t.get("bonus", 0) + 10
-
-    def guarded(self, version):
-        if version == 3:
-            bonus(self, version)
-
-    fields = {"t": dict[str, int]}
-    second = release(holding(int, 5), fields, {"migrate": bonus}).migrate()
-    release(second, fields, {"migrate": guarded})
-    assert "a second time" not in caplog.text
-    release(second, fields, {"migrate": bonus})
-    assert "migrate is also in the version before" in caplog.text
-
-
-def test_copied_drops_are_reported_if_they_empty_a_field_again(caplog) -> None:
-    second = release(holding(int, 5), {"t": dict[str, str]}, drops=["t"]).migrate()
-    release(second, {"u": dict[str, str]}, drops=["t"])
-    assert "a second time" not in caplog.text
-    release(second, {"t": dict[str, str]}, drops=["t"])
-    assert "drops=['t'] of M is also in the version before" in caplog.text
-
-
-def test_a_migrate_that_would_never_run_is_refused() -> None:
-    async def migrate(self, version): ...
-
-    with pytest.raises(ConfigError, match="make it a plain method"):
-        release(holding(int, 1), {"t": dict[str, int]}, {"migrate": migrate})
 
 
 def with_archive(kind, *converted: str) -> Bench:
@@ -735,12 +685,13 @@ def test_a_migration_that_forgets_a_dict_is_told_of_converters_before_renaming()
     assert with_archive(new, "t", "archive").migrate()(lambda m: m.archive["a"].mills) == 200
 
 
-def test_a_dict_that_keeps_the_old_unit_of_a_converted_class_is_reported() -> None:
+def test_a_dict_that_keeps_the_old_unit_of_a_converted_class_is_refused() -> None:
     forgetful = with_archive(account(), "t")
-    (warning,) = forgetful.versions.warnings()
-    assert warning.startswith("m.archive has no converter, but holds Account like t")
-    assert forecast(forgetful.store, forgetful.versions, {})["warnings"] == [warning]
-    assert not with_archive(account(), "t", "archive").versions.warnings()
+    with pytest.raises(
+        CommandError, match=r"m\.archive has no converter, but holds Account like m\.t"
+    ):
+        forgetful.migrate()
+    assert with_archive(account(), "t", "archive").migrate().lineage.version == 2
 
 
 def test_a_migrate_that_waits_and_stacked_converters_are_named() -> None:

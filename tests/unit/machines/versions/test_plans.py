@@ -4,11 +4,12 @@ import logging
 from collections import defaultdict
 from dataclasses import dataclass, field
 from enum import Enum
+from typing import Annotated
 from uuid import UUID, uuid4
 
 import pytest
 
-from pyraft_fast import Leases, converts, read, write
+from pyraft_fast import Leases, Stored, converts, read, write
 from pyraft_fast._store import ttl_pause
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.forked import ForkedJob
@@ -35,7 +36,7 @@ class Visitor:
 @dataclass(frozen=True)
 class Member:
     visits: int
-    id: UUID = field(default_factory=uuid4)
+    id: Annotated[UUID, Stored(name="id")] = field(default_factory=uuid4)
 
 
 @pytest.fixture(params=[2000, 1], ids=["small", "large"])

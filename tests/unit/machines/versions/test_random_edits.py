@@ -1,26 +1,36 @@
-"""Random edits of a class, with and without the declarations that they need.
+"""Random edits of a class, with and without the declarations that they need, and rollbacks.
 
-The oracle knows what the author means: each field has an identity, which a rename keeps, and a
-unit, which a migration may change. If the check passes, each value must come back under its
-identity and in its unit, or else the plan must list its path as deleted or no longer read. With
-all declarations in place, the check must pass.
+The oracle knows what the author means: each field and parameter has an identity, which a rename
+keeps, and a unit, which a migration may change. If the check passes, a node must accept the
+release. Each value, each waiting timer's argument and each old caller's argument must then come
+back under its identity and in its unit, or else the plan must list it. If the check fails, a node
+must refuse the release too. With all declarations in place, the check must pass.
 """
 
-from dataclasses import dataclass, make_dataclass, replace
+from collections import Counter
+from dataclasses import dataclass, field, make_dataclass, replace
 from random import Random
 from typing import Annotated
 
 import pytest
 
-from pyraft_fast import Stored, converts
+from pyraft_fast import Stored, Timer, Timers, converts, write
 from pyraft_fast._tools.replay.forecast import machine_forecast
+from pyraft_fast.errors import CommandError
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine
 
-NAMES = [f"{first}{second}" for first in ("price", "owner", "note", "tag") for second in "abcdefgh"]
+NAMES = [f"{word}{end}" for word in ("price", "owner", "note", "tag") for end in "abcdefghijklmnop"]
 DEFAULTS = {int: 0, str: "", int | None: 0, str | None: ""}
 FIELD_EDITS = ("remove", "drop", "rename", "retype", "replace", "widen", "scale")
-EDITS = (*FIELD_EDITS, "add", "rename table", "step back")
+PARAMETER_EDITS = ("rename", "replace", "insert", "swap", "scale")
+WHOLE_EDITS = ("step back", "roll back", "copy the migration")
+EDITS = (
+    *FIELD_EDITS,
+    *(f"{edit} parameter" for edit in PARAMETER_EDITS),
+    *("add", "rename table", "scale fees", "drop fees"),
+    *WHOLE_EDITS,
+)
 
 
 @dataclass(frozen=True)
@@ -44,19 +54,38 @@ class Field:
 
 @dataclass
 class Program:
-    """A machine with one dict of records. `fields` are by their identity."""
+    """A machine with a dict of records, a dict of fees, and timers for its write `pay`.
+
+    `fields` and `parameters` are by their identity.
+    """
 
     table: Field
     fields: dict[int, Field]
+    parameters: dict[int, Field]
+    fee_unit: int = 1
+    version: int = 1
+    since: int = 1  # of `pay`
+    steps: dict = field(default_factory=dict)
+    drops: list[str] = field(default_factory=list)
     record: type = None
     kind: type = None
 
-    def build(self, body=(), **options):
+    def successor(self):
+        fields, parameters = dict(self.fields), dict(self.parameters)
+        return Program(self.table, fields, parameters, self.fee_unit, self.version, self.since)
+
+    def build(self, *earlier):
         members = [
             (one.name, one.hint(one.kind), DEFAULTS[one.kind]) for one in self.fields.values()
         ]
         self.record = self.record or make_dataclass("Item", members)
         annotations = {self.table.name: self.table.hint(dict[str, self.record])}
+        annotations |= {"fees": dict[str, int], "timers": Timers}
+        names = {f"Hint{at}": one.hint(int) for at, one in self.parameters.items()}
+        words = (f"{one.name}: Hint{at} = 0" for at, one in self.parameters.items())
+        exec(f"def pay(self, {', '.join(words)}) -> None: ...", names)
+        body = self.steps | {"pay": write(since=self.since)(names["pay"])}
+        options = {"version": self.version, "drops": self.drops, "earlier": earlier}
         self.kind = machine(annotations, body, **options)
         return self
 
@@ -67,45 +96,57 @@ class Author:
     def __init__(self, rng):
         self.rng = rng
         self.names = rng.sample(NAMES, len(NAMES))
-        fields = {at: Field(self.names.pop(), rng.choice([int, str])) for at in range(3)}
-        self.program = Program(Field("items", None), fields).build()
-        self.before_migration = None  # the program to which a step back leads
-        self.next_identity = len(fields)
-        self.version = 1
+        self.identities = iter(range(1000))
+        fields = {next(self.identities): self.new_field(rng.choice([int, str])) for _ in range(3)}
+        parameters = {next(self.identities): self.new_field(int) for _ in range(2)}
+        self.program = Program(Field("items", None), fields, parameters).build()
+        self.releases = [self.program]  # those that were deployed
         self.is_careful = True
         self.left_behind = []  # the stored names of removed fields, which a converter must drop
+
+    def new_field(self, kind):
+        return Field(self.names.pop(), kind)
 
     def declares(self):
         is_declared = self.rng.random() < 0.7
         self.is_careful &= is_declared
         return is_declared
 
+    def of_this_version(self):
+        return [one for one in self.releases if one.version == self.program.version]
+
     def edit(self):
-        """Return the next program, and its version."""
+        """Return the next program."""
         self.is_careful = True
         edits = self.rng.sample(EDITS, self.rng.randint(1, 3))
-        if "step back" in edits and self.before_migration:
-            return self.step_back(), self.version + 1
+        for edit in filter(WHOLE_EDITS.__contains__, edits):
+            if new := getattr(self, edit.replace(" ", "_"))():
+                return new
 
-        old = self.program
-        new = Program(old.table, dict(old.fields))
+        old, new = self.program, self.program.successor()
         drops = []
         identities = self.rng.sample(sorted(old.fields), len(old.fields))
         for edit in edits:
             if edit == "add":
-                name = self.names.pop()
-                stored_name = name if self.declares() else None
-                new.fields[self.next_identity] = Field(
-                    name, self.rng.choice([int, str]), stored_name
-                )
-                self.next_identity += 1
+                added = self.new_field(self.rng.choice([int, str]))
+                stored_name = added.name if self.declares() else None
+                new.fields[next(self.identities)] = replace(added, stored_name=stored_name)
             elif edit == "rename table":
                 stored_name = old.table.path_name if self.declares() else None
                 new.table = Field(self.names.pop(), None, stored_name)
+            elif edit.endswith("parameter") and [*new.parameters.items()] == [
+                *old.parameters.items()
+            ]:
+                self.edit_parameter(new, edit.split()[0])
             elif identities and edit in FIELD_EDITS:
                 drops += self.edit_field(new, identities.pop(), edit)
+        new.drops = [f"{new.table.path_name}[].{name}" for name in drops]
 
-        drops = [f"{new.table.path_name}[].{name}" for name in drops]
+        self.convert_items(old, new)
+        self.edit_fees(new, edits)
+        return new.build(*[old.kind] * (new.version > old.version))
+
+    def convert_items(self, old, new):
         kept = old.fields.keys() & new.fields.keys()
         is_scaled = any(old.fields[at].unit != new.fields[at].unit for at in kept)
         is_retyped = any(
@@ -113,13 +154,52 @@ class Author:
             for at in kept
         )
         # No check can see a new unit without its converter, so the author never forgets that one.
-        if not (is_scaled or (is_retyped and self.declares())):
-            return new.build(drops=drops, version=self.version), self.version
-        new.build()
-        drops += [f"{new.table.path_name}[].{name}" for name in self.left_behind]
-        body = {"convert": converter(old, new)}
-        version = self.version + 1
-        return new.build(body, drops=drops, version=version, earlier=[old.kind]), version
+        if is_scaled or (is_retyped and self.declares()):
+            new.version = old.version + 1
+            new.drops += [f"{new.table.path_name}[].{name}" for name in self.left_behind]
+            new.steps["convert"] = converter(old, new)
+
+    def edit_fees(self, new, edits):
+        """Convert or drop the fees. A careless author forgets to raise the version."""
+        migration = self.of_this_version()[0]
+        next_version = self.program.version + 1
+        if "scale fees" in edits:
+
+            def convert(old: int) -> int:
+                return old * 10
+
+            convert.__name__ = f"fees_for_{next_version}"
+            new.fee_unit *= 10
+            new.steps["convert_fees"] = converts("fees")(convert)
+            # An edit of a converter that has run may be a correction, and so is only reported.
+            if new.version == 1 or "convert_fees" in migration.steps or self.declares():
+                new.version = next_version
+        elif "drop fees" in edits and "fees" not in migration.drops:
+            new.drops.append("fees")
+            if self.declares():
+                new.version = next_version
+
+    def edit_parameter(self, new, edit):
+        pairs = [*new.parameters.items()]
+        at = self.rng.randrange(len(pairs))
+        identity, parameter = pairs[at]
+        renamed = replace(parameter, name=self.names.pop(), stored_name=None)
+        if edit == "rename":
+            stored_name = parameter.name if self.declares() else None
+            pairs[at] = identity, replace(renamed, stored_name=stored_name)
+        elif edit == "insert":
+            pairs.insert(len(pairs) if self.declares() else at, (next(self.identities), renamed))
+        elif edit == "scale":
+            pairs[at] = identity, replace(renamed, unit=parameter.unit * 100)
+            if self.declares():
+                new.version = new.since = self.program.version + 1
+            if new.version > self.program.version and self.declares():
+                new.steps["convert_timers"] = timer_converter(at, new.version)
+        else:
+            self.is_careful = False
+            pairs[at] = (next(self.identities), renamed) if edit == "replace" else pairs[at]
+            pairs = pairs[::-1] if edit == "swap" else pairs
+        new.parameters = dict(pairs)
 
     def edit_field(self, new, identity, edit):
         """Change one field, and return the stored names to drop."""
@@ -144,13 +224,47 @@ class Author:
 
     def step_back(self):
         """The class from before the last migration, under a new version."""
-        old, target = self.program, self.before_migration
-        new = replace(target)
-        body = {"back": converter(old, new)} if self.declares() else {}
-        drops = [f"{new.table.path_name}[].{name}" for name in self.left_behind]
-        options = {"version": self.version + 1, "earlier": [old.kind], "drops": drops}
-        new.kind = type("M", (target.kind,), body, name="m", **options)
+        old, target = self.program, self.releases[-2:][0]
+        is_about_items = [*old.steps] == ["convert"] and "fees" not in old.drops
+        if target.version == old.version or not is_about_items:
+            return None
+        if [*target.parameters.items()] != [*old.parameters.items()]:
+            return None
+        new = replace(target, version=old.version + 1)
+        new.steps = {"convert": converter(old, new)} if self.declares() else {}
+        new.drops = [f"{new.table.path_name}[].{name}" for name in self.left_behind]
+        options = {"version": new.version, "earlier": [old.kind], "drops": new.drops}
+        new.kind = type("M", (target.kind,), new.steps, name="m", **options)
         return new
+
+    def roll_back(self):
+        """Any earlier release of this version. The last one must work, unless data were deleted."""
+        old, earlier = self.program, self.of_this_version()[:-1]
+        if not earlier:
+            return None
+        new = self.rng.choice(earlier)
+        self.is_careful = new is earlier[-1] and not (old.drops or new.drops)
+        self.is_careful &= len(new.parameters) == len(old.parameters)
+        return new
+
+    def copy_the_migration(self):
+        """The file of the last migration with a new number, and its steps still in it."""
+        old = self.program
+        if not old.steps:
+            return None
+        self.is_careful = False
+        return replace(old, version=old.version + 1).build(old.kind)
+
+
+def timer_converter(at, version):
+    def convert(old: Timer) -> Timer:
+        arguments = [
+            number * (100 if place == at else 1) for place, number in enumerate(old.arguments)
+        ]
+        return replace(old, arguments=arguments)
+
+    convert.__name__ = f"timers_for_{version}"
+    return converts("timers")(convert)
 
 
 def converter(old, new):
@@ -165,53 +279,88 @@ def converter(old, new):
         return new.record(**values)
 
     convert.__annotations__ = {"item": old.record}
+    convert.__name__ = f"items_for_{new.version}"
     source = old.table.path_name if new.table.path_name != old.table.path_name else None
     return converts(new.table.name, source=source)(staticmethod(convert))
 
 
 def fill(bench, program, rng):
-    """Give each field of two items a number of its own, and return these by item and identity."""
-    numbers = {key: {at: rng.randint(1, 999) for at in program.fields} for key in "ab"}
+    """Give each field, parameter and fee a number of its own, and return these by identity."""
+    numbers = {at: rng.randint(1, 999) for at in (*program.fields, *program.parameters, "fee")}
 
     def write(m):
-        for key, by_identity in numbers.items():
+        for key in "ab":
             item = getattr(m, program.table.name).setdefault(key, program.record())
-            for at, field in program.fields.items():
-                setattr(item, field.name, field.expressed(by_identity[at]))
+            for at, one in program.fields.items():
+                setattr(item, one.name, one.expressed(numbers[at]))
+        m.fees["a"] = numbers["fee"] * program.fee_unit
+        m.timers.after(60, key="a").pay(*arguments_of(program, numbers))
 
     bench(write)
     return numbers
 
 
-def check_values(bench, old, new, numbers, verdicts):
-    items = bench(lambda m: dict(getattr(m, new.table.name)))
-    for key, by_identity in numbers.items():
-        for at, number in by_identity.items():
-            if at in new.fields:
-                assert getattr(items[key], new.fields[at].name) == new.fields[at].expressed(number)
-            else:
-                verdict = verdicts[f"{new.table.path_name}[].{old.fields[at].path_name}"]
-                assert verdict["fate"] in ("deleted", "no longer read")
-                assert verdict["items"] == len(numbers)
+def arguments_of(program, numbers):
+    return [one.expressed(numbers[at]) for at, one in program.parameters.items()]
 
 
-@pytest.mark.parametrize("seed", sample(12, range(500)))
-def test_a_release_that_passes_keeps_the_meaning_of_each_value_or_lists_it(seed):
-    rng = Random(seed)
+def check_values(bench, old, new, numbers, verdicts, is_rollback):
+    items = bench(lambda m: [*getattr(m, new.table.name).values()])
+    assert len(items) == 2
+    for at, one in old.fields.items():
+        if at in new.fields:
+            values = {getattr(item, new.fields[at].name) for item in items}
+            assert values == {new.fields[at].expressed(numbers[at])}
+        else:
+            verdict = verdicts[f"{new.table.path_name}[].{one.path_name}"]
+            assert (verdict["fate"] in ("deleted", "no longer read"), verdict["items"]) == (True, 2)
+
+    is_dropped = "fees" in new.drops and not is_rollback
+    fees = bench(lambda m: dict(m.fees))
+    assert fees == ({} if is_dropped else {"a": numbers["fee"] * new.fee_unit})
+    assert not is_dropped or verdicts["fees"]["fate"] == "deleted"
+
+
+def check_arguments(bench, old, new, numbers):
+    """The timer's arguments, and those of an old caller unless it is refused, are understood."""
+    calls = [bench(lambda m: m.timers["a"].arguments)]
+    if new.since <= old.version and len(new.parameters) >= len(old.parameters):
+        calls.append(arguments_of(old, numbers))
+    for arguments in calls:
+        meant = [new.parameters[at].expressed(numbers[at]) for at in old.parameters]
+        assert (arguments, [*old.parameters]) == (meant, [*new.parameters][: len(meant)])
+
+
+def play(seed):
+    """Deploy ten releases, and count the outcomes."""
+    rng, outcomes = Random(seed), Counter()
     author = Author(rng)
     bench = Bench(author.program.kind).migrate()
-    for _ in range(6):
+    for _ in range(10):
         old = author.program
         numbers = fill(bench, old, rng)
         author.left_behind = [path.rpartition(".")[2] for path in bench.lineage.entry.removed]
-        new, version = author.edit()
+        new = author.edit()
 
         copy = Bench(new.kind, before=bench)
         found = machine_forecast(copy.store, copy.versions)
         assert not (author.is_careful and found["refused"])
+        outcomes["refused" if found["refused"] else "passed"] += 1
         if found["refused"]:
+            with pytest.raises(CommandError):
+                Bench(new.kind, before=bench).migrate()
             continue
         bench = Bench(new.kind, before=bench).migrate()
-        check_values(bench, old, new, numbers, found["plan"][-1]["verdicts"])
-        author.before_migration = old if version > author.version else None
-        author.program, author.version = new, version
+        check_values(
+            bench, old, new, numbers, found["plan"][-1]["verdicts"], new in author.releases
+        )
+        check_arguments(bench, old, new, numbers)
+        author.program = new
+        author.releases.append(new)
+    return outcomes
+
+
+@pytest.mark.parametrize("first", sample(2, range(0, 500, 4)))
+def test_a_release_that_passes_keeps_the_meaning_of_each_value_or_lists_it(first):
+    outcomes = sum(map(play, range(first, first + 4)), Counter())
+    assert min(outcomes["passed"], outcomes["refused"]) > 2

@@ -7,6 +7,7 @@ import pytest
 
 from pyraft_fast import Stored, read, write
 from pyraft_fast._tools.replay.forecast import forecast
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Base, Bench, machine
@@ -56,12 +57,15 @@ def test_a_machine_that_replaces_another_fails_the_check(blog, kind):
     assert 'name="blog"' in question
 
 
-def test_a_node_warns_about_it_and_serves(caplog):
+def test_a_node_refuses_both_machines():
     with Cluster(Blog, nodes=1) as cluster:
         cluster[Blog].add()
-        cluster.upgrade(Smaller, Comments)
-        assert cluster[Comments].texts() == []
-    assert "removes blog.comments and adds comments.comments" in caplog.text
+        with pytest.raises(CommandError, match=r"removes blog\.comments and adds comments"):
+            cluster.upgrade(Smaller, Comments)
+        for command in "blog.ping", "comments.texts":
+            with pytest.raises(TryAgain, match=r"removes blog\.comments"):
+                cluster.command(command)
+        cluster.upgrade(Blog)
 
 
 def test_a_field_that_is_stated_to_be_new_answers_the_question(blog):
@@ -96,5 +100,5 @@ def test_the_names_and_types_of_a_records_fields_do_not_matter():
     (question,) = refusals(run, second)
     assert "removes m.t[].euros and adds m.t[].cents" in question
     assert not refusals(run, machine({"t": dict[str, stated]}))
-    assert not refusals(run, machine({"t": dict[str, new]}, drops=["t[].euros"]))
-    assert not refusals(Bench(second, before=run).migrate(), first), "euros get their data back"
+    after = Bench(machine({"t": dict[str, stated]}), before=run).migrate()
+    assert not refusals(after, first), "euros get their data back"

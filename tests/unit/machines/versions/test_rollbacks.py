@@ -227,7 +227,7 @@ def test_a_newer_member_of_a_tagged_union_does_not_pass_for_a_list() -> None:
     newer = {"t": dict[str, after | str | list[str]]}
     second = deployed(deployed(None, older), newer)
     second(lambda m: m.t.update(wall=after.TEAL, words=["Color", "teal"]))
-    first = deployed(second, older)
+    first = Bench(machine(older), before=second)
     assert first(lambda m: m.t["words"]) == ["Color", "teal"]
     with pytest.raises(TryAgain):
         first(lambda m: m.t["wall"])

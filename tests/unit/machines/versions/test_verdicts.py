@@ -11,18 +11,19 @@ import pytest
 from pydantic import Secret, SecretStr
 
 from pyraft_fast import Machine, Stored, Timers, converts, read, write
-from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL, MACHINES
 from pyraft_fast._tools.replay.forecast import machine_forecast
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._values.plain import encode
-from pyraft_fast.ready import TypedQueue
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.ready import Locks, TypedQueue
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Base, Bench, machine
 from tests.unit.machines.releases import account, holding, release
 
 
-def checked(bench, retired=()):
-    return machine_forecast(bench.store, bench.versions, retired)
+def checked(bench):
+    return machine_forecast(bench.store, bench.versions)
 
 
 def following(before, fields, **options):
@@ -170,12 +171,8 @@ def test_a_class_that_was_recorded_before_is_compared_like_any_other():
     bench = following(holding(first, first(1)), {"t": dict[str, both]}).migrate()
     moved = {"t": dict[str, account(("address", str, ""))]}
     bench = following(bench, moved, drops=["t[].email"]).migrate()
-    (question,) = checked(following(bench, {"t": dict[str, first]}))["refused"]
-    assert "removes m.t[].address and adds m.t[].email" in question
-    # A node still lets the program go back, and remembers where the addresses are.
-    assert (
-        "t[].address" in following(bench, {"t": dict[str, first]}).migrate().lineage.entry.removed
-    )
+    with pytest.raises(CommandError, match=r"address is stored, but no longer declared. If it was"):
+        following(bench, {"t": dict[str, first]}).migrate()
 
 
 @pytest.mark.parametrize("does_copy", [False, True])
@@ -200,7 +197,20 @@ def test_a_renamed_machine_gets_the_line_that_keeps_its_data():
     renamed = Bench(Jobs, before=before)
     assert renamed.versions.standing()["machines_unclaimed"] == "m"
     assert 'class New(Machine, name="m")' in checked(renamed)["refused"][0]
-    assert not checked(Bench(Jobs, before=before), retired=["m"])["refused"]
+    with pytest.raises(TryAgain, match="lacks the machine m"):
+        renamed.command("jobs.ping")
+    assert not [*renamed.versions.retirements()]
+
+    # A release without either class shows that the old machine is not wanted.
+    between = Bench(Locks, before=before)
+    between.store.databases.enter(MACHINES).data["locks"] = CatalogEntry(1).encode()
+    assert not [*between.versions.retirements(offered={"m"})]
+    for words in between.versions.retirements():
+        between.versions.apply(None, words)
+    assert not checked(Bench(Jobs, before=between))["refused"]
+    assert checked(Bench(Jobs, before=following(between, {"t": dict[str, int]}).migrate()))[
+        "refused"
+    ]
 
 
 def test_a_new_field_that_has_values_is_shown_and_its_advice_deletes_them():
@@ -294,7 +304,7 @@ def test_the_plan_lists_what_migrate_deletes_and_does_to_other_machines():
     assert "n set by migrate 1 item, such as 9 -> 900" in shown
 
 
-def test_a_step_back_from_a_migrate_runs_and_its_advice_satisfies_the_check(cluster):
+def test_a_step_back_from_a_migrate_runs_once_it_follows_the_advice(cluster):
     class Total(Cents, name="seats", version=3, earlier=[Cents]):
         revenue: int = 0
 
@@ -307,8 +317,7 @@ def test_a_step_back_from_a_migrate_runs_and_its_advice_satisfies_the_check(clus
 
     cluster.upgrade(Total)
     assert "or an empty one" in cluster.plan(back())["refused"][0]
-    assert not cluster.plan(back(migrate=lambda self, version: None))["refused"]
-    cluster.upgrade(fourth := back())
+    cluster.upgrade(fourth := back(migrate=lambda self, version: None))
     assert cluster[fourth].price("a1") == 950
 
 
@@ -340,11 +349,11 @@ def test_a_new_field_cannot_take_the_position_of_one_that_was_rolled_back():
     assert with_point(first, "x", "z", "w").migrate()(lambda m: m.t["a"]) == (1, 3, 0)
 
 
-def test_a_rollback_is_warned_of_simple_values_that_it_cannot_read():
+def test_a_rollback_is_refused_for_simple_values_that_it_cannot_read():
     wide = following(holding(int, 1), {"t": dict[str, float]}).migrate()
     wide(lambda m: m.t.update(b=1.5))
-    (warning,) = checked(following(wide, {"t": dict[str, int]}))["warnings"]
-    assert "cannot use 1 of the values in m.t" in warning
+    (refusal,) = checked(following(wide, {"t": dict[str, int]}))["refused"]
+    assert "t['b'] cannot be read" in refusal
 
 
 @pytest.mark.parametrize(
@@ -385,5 +394,4 @@ def test_a_timers_argument_cannot_become_ambiguous_while_it_waits(value):
     with pytest.raises(CommandError, match="a timer for charge: argument 1"):
         Bench(shop(wide), before=waiting(narrow)).migrate()
     Bench(shop(narrow | None), before=waiting(narrow)).migrate()
-    Bench(shop(narrow), before=waiting(wide)).migrate()
     Bench(shop(wide), before=Bench(shop(narrow)).migrate()).migrate()

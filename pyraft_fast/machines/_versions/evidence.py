@@ -1,0 +1,162 @@
+"""Looks at the stored values where a comparison of types cannot decide.
+
+A `str` may become an enum if that has all stored texts. A rollback may narrow a type if nothing has
+been stored outside it. `evolution` notes such *doubts*, and here we search for a value that
+confirms one. A node asks every second during a rollout, so it reads each item once, and again only
+after a write.
+"""
+
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from typing import Any, Final, cast
+
+from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._output.redaction import without_message
+from pyraft_fast._store.computed import Interrupted
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.conversions.state import noting
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.walk import records_in
+from pyraft_fast.machines._versions.annotation_advice import last_name
+from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._versions.release import Release
+
+EXACT_INT_MAX: Final = 2**53  # a float holds all ints up to this
+SPARE_NAMES: Final = 1000  # of removed items, that an inspection may hold beyond twice its table
+
+# Takes the name of a stored item, and returns why a class cannot use it, or "".
+type Check = Callable[[str], str]
+
+
+class Inspection:
+    """The items of one table that have yet to pass a check.
+
+    Like a `TableConverter`, it hears of writes by standing among the table's indexes.
+    """
+
+    table = None  # so that the node neither starts it, nor lets it refuse a write
+
+    def __init__(self, table: StoredDict) -> None:
+        self._data = table.data
+        self._views = cast(list[Any], table.derived_views)
+        self._views.append(self)
+        self._pending = dict.fromkeys(dict.keys(self._data))
+
+    def update(self, names: Iterable[str]) -> None:
+        self._pending.update(dict.fromkeys(names))
+        if len(self._pending) > 2 * len(self._data) + SPARE_NAMES:
+            self._pending = dict.fromkeys(dict.keys(self._data))
+
+    def stop(self) -> None:
+        """Do nothing. Indexes are stopped for tables that a migration moves, and we have none."""
+
+    def restart(self) -> None:
+        """Do nothing when the table is cleared, since removed items pass."""
+
+    def close(self) -> None:
+        self._views.remove(self)
+
+    def first_problem(self, check: Check, skipped: Container[str]) -> str:
+        """Check the pending items until one fails, which is then the first to be checked again."""
+        kept: list[str] = []
+        try:
+            while self._pending:
+                kept.append(name := self._pending.popitem()[0])
+                if name in skipped:
+                    continue
+                if get_untracked(self._data, name) is not None and (problem := check(name)):
+                    return problem
+                kept.pop()
+            return ""
+        finally:
+            self._pending.update(dict.fromkeys(kept))
+
+
+class Evidence:
+    """The inspections of one machine. `clear` them when its data or its recorded class change."""
+
+    def __init__(self) -> None:
+        self._inspections: dict[tuple[int, str], Inspection] = {}
+
+    def clear(self) -> None:
+        while self._inspections:
+            self._inspections.popitem()[1].close()
+
+    def first_problem(
+        self, release: Release, field: str, check: Check, skipped: Container[str] = ()
+    ) -> str:
+        """Return why one of a field's values fails, or "". Each field has only one `check`."""
+        if field not in release.tables:
+            stored = get_untracked(release.machine._fields.data, field)
+            return "" if stored is None or field in skipped else check(field)
+        key = release.version, field
+        if key not in self._inspections:
+            self._inspections[key] = Inspection(release.tables[field])
+        return self._inspections[key].first_problem(check, skipped)
+
+
+def value_check(release: Release, field: str, doubts: Sequence[Loss]) -> Check:
+    """Return the check that finds the values to which one of a field's `doubts` applies."""
+    view, table = release.view_of(field), release.tables.get(field)
+    form = release.shape.value_types[field]
+    start = field + "[]" * (table is not None)
+    by_cause = {doubt.cause: doubt for doubt in doubts}
+    unfilled = [doubt for doubt in doubts if doubt.cause is Cause.UNFILLED]
+    has_other_keys = any(doubt.path == f"{field}.keys()" for doubt in doubts)
+
+    def confirmed(name: str) -> Loss | None:
+        if table is not None and has_other_keys:
+            table.key_of(name)
+        stored = view.committed_value(name)
+        value = form.fetch(stored, notes := noting())
+        if notes.has_fallback and Cause.NO_MEMBER in by_cause:  # `_missing_` has stood in
+            return by_cause[Cause.NO_MEMBER]
+        if Cause.ROUNDED in by_cause and _is_rounded(form, stored, value):
+            return by_cause[Cause.ROUNDED]
+        return _first_unfilled(form, start, stored, value, unfilled) if unfilled else None
+
+    def check(name: str) -> str:
+        item = field if table is None else f"{field}[{name!r:.100}]"
+        try:
+            loss = confirmed(name)
+        except MemoryError, Interrupted:
+            raise
+        except Exception as error:
+            why = without_message(error) if form.traits.has_secrets else explained(error)
+            advice = "correct or delete such items with a release that can read them"
+            return f"{doubts[0].problem}, and {item} cannot be read: {why}; {advice}"
+        return "" if loss is None else f"{loss.problem}, as in {item}; {loss.advice}"
+
+    return check
+
+
+def _is_rounded(form: ValueType, stored: Any, value: Any) -> bool:
+    """Whether a value has lost a large int of its stored data."""
+    large = {*_large_ints(_plain(stored))}
+    return bool(large and large - {*_large_ints(_plain(form.keep(value)))})
+
+
+def _plain(stored: Any) -> Any:
+    return decode(stored) if type(stored) is bytes else stored
+
+
+def _large_ints(data: Any) -> Iterator[int]:
+    if type(data) is int and abs(data) > EXACT_INT_MAX and float(data) != data:
+        yield data
+    elif isinstance(data, dict | list):
+        for child in data.values() if isinstance(data, dict) else data:
+            yield from _large_ints(child)
+
+
+def _first_unfilled(
+    form: ValueType, start: str, stored: Any, value: Any, doubts: Sequence[Loss]
+) -> Loss | None:
+    """Return the doubt whose new field is None in a record, while its removed one has a value."""
+    for record in records_in(form.codec, decode(stored), value):
+        for doubt in doubts:
+            name = last_name(doubt.path)
+            is_unset = doubt.path == f"{start}{record.path}.{name}" and record.data[name] is None
+            if is_unset and record.unknown.get(last_name(doubt.other)) is not None:
+                return doubt
+    return None

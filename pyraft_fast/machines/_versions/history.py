@@ -1,0 +1,69 @@
+"""The part of a catalog entry that says what has happened to a machine, from level 12 on.
+
+Programs delete their old classes and converters, and copy them by mistake. So only the catalog can
+tell whether a converter has run, or which parameters the callers of a command know.
+
+An entry from an earlier level has no history. It gets one when the class in charge is next
+recorded, whose migration we then take to have run. Other releases read these structures as JSON, so
+their fields must keep their names.
+"""
+
+from typing import Final
+
+import msgspec
+
+from pyraft_fast.machines._versions.labels import Labels
+from pyraft_fast.machines._versions.schema import Schema, Type
+
+MIGRATIONS_MAX: Final = 32  # that a history keeps
+FORMER_SIGNATURES_MAX: Final = 8  # for each command
+
+
+class ConverterStep(msgspec.Struct, frozen=True):
+    """A function with `@converts`, which takes the values of the field `source`."""
+
+    source: str
+    name: str
+    code: int  # a checksum of its body, or 0 if it has no source file
+
+
+class Steps(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The migration to one version."""
+
+    version: int
+    converters: dict[str, ConverterStep] = {}  # by the field that they fill
+    migrate: int | None = None  # like `ConverterStep.code`, if there is a `migrate`
+    drops: list[str] = []  # whole fields
+    # The alternatives that each path had before its type was changed, as {"refunds[]": ["float"]}.
+    former_types: dict[str, list[str]] = {}
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.converters or self.drops) and self.migrate is None
+
+
+class CommandSchema(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The parameters and the answer of a command."""
+
+    parameters: list[tuple[str, Type]]  # a variadic one comes last, with a star before its name
+    required_count: int
+    answer: Type
+    answer_labels: Labels = {}
+
+
+class History(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The migrations that have run, and all that the recorded class has beside its schema."""
+
+    migrations: list[Steps] = []  # oldest first; a version whose steps are unknown is left out
+    commands: dict[str, CommandSchema] = {}  # by their name in the class
+    # The checksums of each command's earlier schemas in this version, to recognise a rollback.
+    former_commands: dict[str, list[int]] = {}
+    unannotated: Schema = {}  # the fields like `count = 0`
+    deleted: list[str] = []  # the paths that a `drops` has named, until they are declared again
+    integers: list[str] = []  # the paths that have gone from int to Decimal in this version
+    is_retired: bool = False  # all nodes have had a release without this machine
+
+    def steps_to(self, version: int) -> Steps | None:
+        """The migration to a version, or None if it is unknown. Nothing migrates to version 1."""
+        known = {steps.version: steps for steps in (Steps(1), *self.migrations)}
+        return known.get(version)
