@@ -22,7 +22,7 @@ from pyraft_fast.machines._versions.evidence import Check
 from pyraft_fast.machines._versions.history import CommandSchema
 from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Fate, Verdict, refused
+from pyraft_fast.machines._versions.verdicts import Fate, Verdict, refused, refused_for_item
 
 # The types of arguments that name something, and so have no unit that a migration could change.
 NAMES: Final = {"str", "UUID", "None"}
@@ -118,7 +118,7 @@ def compare_timers(
         if changed or (any(losses.values()) and not transition.is_migration):
             check = _timer_check(cast(TimerTable, release.tables[field]), changed, losses)
             if problem := transition.lineage.evidence.first_problem(release, field, check, handled):
-                yield refused(field, problem)
+                yield refused_for_item(field, problem)
 
 
 def _timer_check(table: TimerTable, changed: Set[str], losses: dict[str, list[Loss]]) -> Check:

@@ -68,16 +68,18 @@ def first_defaults_of(
 
 
 def former_integers(release: Release, entry: CatalogEntry) -> list[str]:
-    """The paths at which a class has a Decimal, and an earlier one of its version had an int."""
-    if entry.version != release.version or not release.decimals:
+    """The paths at which a class has a Decimal, and an earlier one of its version had an int.
+
+    Below level 12 there are none, since a handler's call must store the bytes of release 0.11.
+    """
+    if entry.history is None or entry.version != release.version or not release.decimals:
         return []
     paths = []
     for field in entry.schema.keys() & release.schema.keys():
         before = alternatives_by_path(field, entry.schema[field])
         for path, after in alternatives_by_path(field, release.schema[field]).items():
             was_int = "int" in before.get(path, ()) and "Decimal" not in before[path]
-            is_known = entry.history is not None and path in entry.history.integers
-            if (was_int or is_known) and {*after} - {"None"} == {"Decimal"}:
+            if (was_int or path in entry.history.integers) and {*after} - {"None"} == {"Decimal"}:
                 paths.append(path)
     return sorted(paths)
 

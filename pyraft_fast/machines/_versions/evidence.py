@@ -42,6 +42,7 @@ class Inspection:
         self._views = cast(list[Any], table.derived_views)
         self._views.append(self)
         self._pending = dict.fromkeys(dict.keys(self._data))
+        self._failed: str | None = None
 
     def update(self, names: Iterable[str]) -> None:
         self._pending.update(dict.fromkeys(names))
@@ -58,7 +59,10 @@ class Inspection:
         self._views.remove(self)
 
     def first_problem(self, check: Check, skipped: Container[str]) -> str:
-        """Check the pending items until one fails, which is then the first to be checked again."""
+        """Check the pending items until one fails."""
+        # The item that has failed before comes first, so that a node reports the same one again.
+        if self._failed in self._pending:
+            self._pending[self._failed] = self._pending.pop(self._failed)
         kept: list[str] = []
         try:
             while self._pending:
@@ -66,6 +70,7 @@ class Inspection:
                 if name in skipped:
                     continue
                 if get_untracked(self._data, name) is not None and (problem := check(name)):
+                    self._failed = name
                     return problem
                 kept.pop()
             return ""
@@ -124,8 +129,10 @@ def value_check(release: Release, field: str, doubts: Sequence[Loss]) -> Check:
             raise
         except Exception as error:
             why = without_message(error) if form.traits.has_secrets else explained(error)
-            advice = "correct or delete such items with a release that can read them"
-            return f"{doubts[0].problem}, and {item} cannot be read: {why}; {advice}"
+            doubt = by_cause.get(Cause.NO_MEMBER, doubts[0])
+            advice = f"{doubt.advice}, or " if doubt.cause is Cause.NO_MEMBER else ""
+            advice += "correct or delete such items with a release that can read them"
+            return f"{doubt.problem}, and {item} cannot be read: {why}; {advice}"
         return "" if loss is None else f"{loss.problem}, as in {item}; {loss.advice}"
 
     return check

@@ -13,7 +13,14 @@ from pyraft_fast.machines._versions.losses import Cause, Loss
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Type, field_of_path, record_fields
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict, noted, refused
+from pyraft_fast.machines._versions.verdicts import (
+    Fate,
+    Severity,
+    Verdict,
+    noted,
+    refused,
+    refused_for_item,
+)
 
 
 def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
@@ -109,12 +116,10 @@ def _evidence(
     check = value_check(release, field, doubts)
     problem = transition.lineage.evidence.first_problem(release, field, check, written)
     if problem and (is_final or not transition.runs_migrate):
-        yield refused(field, f"{transition.lineage.name}.{problem}")
+        yield refused_for_item(field, f"{transition.lineage.name}.{problem}")
     for doubt in doubts:
-        if doubt.cause is Cause.NO_MEMBER and "." in doubt.path:
-            yield Verdict(doubt.path, Fate.RETYPED)
-        elif doubt.cause is Cause.NO_MEMBER:
-            yield Verdict(field, Fate.RETYPED)
+        if doubt.cause is Cause.NO_MEMBER:
+            yield Verdict(doubt.path if "." in doubt.path else field, Fate.RETYPED)
 
 
 def _unannotated(transition: Transition) -> Iterator[Verdict]:

@@ -54,7 +54,7 @@ class Program(Protocol):
     lineages: dict[str, Lineage]
 
     def awaited_by(self, lineage: Lineage) -> str: ...
-    def conflict_of(self, lineage: Lineage, release: Release) -> str: ...
+    def conflict_of(self, lineage: Lineage, release: Release) -> tuple[str, str]: ...
     def abandoned(self) -> list[str]: ...
 
 
@@ -76,6 +76,7 @@ class Lineage:
         self.name = self.newest.machine.machine_name
         self.version_key = ("version", self.name)  # wakes callers who wait for a migration
         self.conflict = ""  # why this program cannot use the state; see `examine`
+        self.conflict_details = ""  # the same for operators, who may see keys and values
         self._was_empty = False  # whether the machine had no state when `conflict` was set
         self.program = program
         self.evidence = Evidence()
@@ -220,9 +221,9 @@ class Lineage:
         self._was_empty = not version
         release = self.releases.get(version or self.newest.version)
         if release is None:
-            self.conflict = self._unknown_version_text(version)
+            self.conflict = self.conflict_details = self._unknown_version_text(version)
         else:
-            self.conflict = self.program.conflict_of(self, release)
+            self.conflict, self.conflict_details = self.program.conflict_of(self, release)
             block_retyped_fields(release, self.entry)
 
     @property

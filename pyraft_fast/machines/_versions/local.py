@@ -40,7 +40,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
         # A conflict means that the program does not fit the state. A pending migration (`next`) may
         # resolve it, but cannot begin while an earlier one is still converting.
         if lineage.conflict and (lineage.entry.converting or lineage.next is None):
-            raise CommandError(lineage.conflict)
+            raise CommandError(lineage.conflict_details)
         # Nothing serves here, so we skip the rehearsal of the whole release.
         drivers.append(
             LocalDriver(
@@ -73,7 +73,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
             raise driver.failure
         # The conflict may be new, since we examine a machine again after each switch.
         if lineage.conflict and lineage.next is None:
-            raise CommandError(lineage.conflict)
+            raise CommandError(lineage.conflict_details)
 
 
 class LocalHost:

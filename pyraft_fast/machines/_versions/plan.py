@@ -11,6 +11,7 @@ with both. Everyone who judges a release reads the same verdicts:
 
 from typing import Final
 
+from pyraft_fast._output.public_figures import SEE_STATUS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions import (
     call_verdicts,
@@ -95,8 +96,10 @@ def next_plan(lineage: Lineage) -> Plan | None:
     return None if release is None else Plan(lineage, release)
 
 
-def conflict_of(lineage: Lineage, release: Release) -> str:
-    """Return why a class must not use the state of its own version, or "".
+def conflict_of(lineage: Lineage, release: Release) -> tuple[str, str]:
+    """Return why a class must not use the state of its own version: for callers, and for operators.
+
+    Both texts are empty if it may.
 
     A developer may change `price: int` to `price: str`, and forget to raise the version. That node
     then refuses the machine's commands, while nodes with the old class go on serving.
@@ -106,7 +109,11 @@ def conflict_of(lineage: Lineage, release: Release) -> str:
     losses = [loss for verdict in refusals for loss in verdict.losses][:REASONS_SHOWN]
     if not losses:
         question = "" if lineage.next or lineage.awaited() else plan.open_question()
-        return question or (refusals[0].reasons[0] if refusals else "")
+        if question or not refusals:
+            return question, question
+        reason = refusals[0].reasons[0]
+        summary = f"{lineage.name} has data that this release cannot use; {SEE_STATUS}"
+        return summary if refusals[0].quotes_data else reason, reason
 
     advice = "For any other change," if losses[0].advice else "Undo the change, or"
     text = (
@@ -122,4 +129,4 @@ def conflict_of(lineage: Lineage, release: Release) -> str:
             ". If only Python has changed, first run this program with release 0.11 on the "
             "earlier Python, and send RAFT.UPGRADE"
         )
-    return text
+    return text, text

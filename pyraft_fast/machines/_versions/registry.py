@@ -108,10 +108,10 @@ class Registry(MachineVersions):
     def conflicts(self) -> list[str]:
         """Return why machines do not fit their state, unless a pending migration may fix that."""
         refused = (one for one in self.lineages.values() if one.conflict and not one.next)
-        return [*dict.fromkeys(lineage.conflict for lineage in refused)]
+        return [*dict.fromkeys(lineage.conflict_details for lineage in refused)]
 
-    def conflict_of(self, lineage: Lineage, release: Release) -> str:
-        """Return why a class must not use the state of its own version, or ""."""
+    def conflict_of(self, lineage: Lineage, release: Release) -> tuple[str, str]:
+        """Judge a class for its lineage, which cannot import the plan."""
         return conflict_of(lineage, release)
 
     def needing(self, nid: str) -> list[str]:
@@ -232,7 +232,8 @@ class Registry(MachineVersions):
 
         From then on, a new machine is not suspected of being one of them under another name.
         """
-        is_settled = all(one.entry.version for one in self.lineages.values())
+        own = (one for name, one in self.lineages.items() if name not in INTERNAL_MACHINES)
+        is_settled = all(lineage.entry.version for lineage in own)
         if is_settled and self._transaction.current_rules().records_history:
             for name in (name for name in self.abandoned() if name not in offered):
                 entry = self._entry_of(name)

@@ -124,7 +124,7 @@ class VersionStatus:
         databases = self._databases
         entry = catalog.entry_of(databases, name)
         version = catalog.stored_version(databases, name)
-        conflict = self._lineages[name].conflict if name in self._lineages else ""
+        conflict = self._lineages[name].conflict_details if name in self._lineages else ""
         return {
             "version": version,
             # The highest version that the machine can reach with the classes that all nodes share.

@@ -42,7 +42,8 @@ class Verdict(NamedTuple):
 
     The empty path stands for the whole machine. Each reason ends with the line that would settle
     it. A new field has a `declaration` if the program has yet to say that it is not a renamed one.
-    `losses` has the findings behind the reasons, if a field's type does not fit.
+    `losses` has the findings behind the reasons, if a field's type does not fit. With
+    `quotes_data`, the reasons may name a key or a value, which not every caller may see.
     """
 
     path: str
@@ -51,11 +52,17 @@ class Verdict(NamedTuple):
     reasons: Sequence[str] = ()
     declaration: str = ""
     losses: Sequence[Loss] = ()
+    quotes_data: bool = False
 
 
 def refused(path: str, *reasons: str, fate: Fate = Fate.MISREAD) -> Verdict:
     """A verdict that keeps the class from using the state."""
     return Verdict(path, fate, Severity.REFUSED, reasons)
+
+
+def refused_for_item(path: str, reason: str) -> Verdict:
+    """A refusal that rests on one stored item, and may quote it."""
+    return refused(path, reason)._replace(quotes_data=True)
 
 
 def noted(path: str, fate: Fate, reason: str) -> Verdict:

@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast import Index, converts, read, write
 from pyraft_fast._store.results import store_change
 from pyraft_fast._tools.replay.forecast import machine_forecast
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._versions import evidence
 from pyraft_fast.machines._versions.local import LocalHost
 from tests.unit.machines.bench import Bench, machine
@@ -86,6 +86,21 @@ def test_a_node_follows_the_writes_of_a_rollout_and_reads_each_item_once(monkeyp
         bench.versions.examine()
         assert (bool(bench.versions.conflicts()), len(fetched)) == (stored == "lost", fetches)
     assert not bench.migrate().lineage.newest.tables["t"].derived_views
+
+
+def test_only_operators_are_told_which_item_does_not_fit():
+    bench = following(holding(str, "ann@example.org"), State)
+    bench.versions.examine()
+    with pytest.raises(TryAgain, match="`pyraft-fast status` has the details") as refusal:
+        bench.command("m.ping")
+    (details,) = bench.versions.conflicts()
+    for quoted in "t['a']", "ann@example.org":
+        assert quoted in details and quoted not in str(refusal.value)
+
+    # Later writes do not change the text, which the node would log again.
+    bench.versions.executor.store([store_change("m.t", {"b": "other"}, {}, ())])
+    bench.versions.examine()
+    assert bench.versions.conflicts() == [details]
 
 
 def test_an_old_default_that_is_no_member_gives_way():
