@@ -454,12 +454,17 @@ cdef class Keyspace(GrowingDict):
     def __contains__(self, key, /):
         self.tracker.guard.probe(key)
         self.tracker.expire(key)
-        return PyDict_Contains(self, key) and not self.hides(key)
+        return not self.hides(key) and PyDict_Contains(self, key)
 
     @cython.final
     cdef inline bint hides(self, object key) except -1:
-        """Whether this key has expired, and the caller is outside a write."""
-        return self.tracker.may_be_outside() and self.is_expired_outside(key)
+        """Whether this key has expired, and the caller is outside a write. Threads may wait."""
+        if not self.tracker.may_be_outside():
+            return False
+        self.tracker.journal.await_end()
+        cdef bint is_hidden = self.is_expired_outside(key)
+        self.tracker.journal.await_end()  # that may have let a handler begin
+        return is_hidden
 
     @cython.final
     cdef inline PyObject* find_visible(self, object key) except? NULL:

@@ -9,8 +9,8 @@
 #
 # An encoder that is written in C reads a dict's or list's memory, past these methods. So that
 # memory has the stored parts until the copy is filled. Where even that would take too long, the
-# encoder must raise TypeError rather than miss data: a dict holds one `Unfilled`, and the copy of a
-# list is no real `list`. A read handler then runs again with whole copies (`ReadHandler`).
+# encoder must raise TypeError rather than miss data, so the memory has one `Unfilled`. A read
+# handler then runs again with whole copies (`ReadHandler`).
 
 import operator
 
@@ -50,11 +50,20 @@ cdef inline bint is_copied(object value) except -1:
     return form_of(value) != NO_FORM or type(value) is set
 
 
+cdef inline object committed(object stored):
+    """Return a stored container, once no other thread is changing it in a way it may undo."""
+    if _logs and (log := log_of(stored)) is not None:
+        (<Log> log).journal.await_end()
+    return stored
+
+
 cdef object copy_for_program(object value, bint is_read_only, bint is_whole):
     """A copy of a stored value, or of a part of one. Unless `is_whole`, it may be lazy."""
     cdef Py_ssize_t left = sizes.read_copy_values_max
     if is_scalar(<PyObject*> value):
         return str(value) if type(value) is RawText else value
+    if is_read_only:
+        committed(value)
     if type(value) is dict and PyDict_Size(value) <= left and is_flat(value):  # the usual record
         return ReadOnlyDict(value) if is_read_only else PyDict_Copy(value)
     if not is_copied(value):
@@ -75,8 +84,7 @@ cdef object copy_for_program(object value, bint is_read_only, bint is_whole):
         value = value.copy() if is_whole else value
         return value if is_whole and not is_read_only else LazyValue(value, is_read_only)
     if not (is_whole or PyTuple_Check(value)):
-        is_short = len(value) <= sizes.plain_list_max
-        return LazyList(value, is_read_only) if is_short else LazyLongList(value, is_read_only)
+        return LazyList(value, is_read_only)
 
     cdef list items = list_of(value)
     cdef Py_ssize_t at
@@ -171,7 +179,7 @@ class FilledDict(ProgramCopy, dict):
 class FilledList(ProgramCopy, list):
     """The same for a `LazyList`."""
 
-    __slots__ = ("_parts",)
+    __slots__ = ("_stored", "_parts")
 
     def _plain(self):
         return list(self)
@@ -194,18 +202,17 @@ cdef object part_of(dict parts, object stored):
     return copy
 
 
-def _parts_in(dict parts, stored):
-    for part in stored:
-        yield part_of(parts, part)
-
-
 class Unfilled:
-    """Stands for a large dict's entries. An encoder's error shows its name, which is the remedy."""
+    """Stands for a large value's parts. An encoder's error shows its name, which is the remedy."""
 
     __slots__ = ()
 
+    def __repr__(self):
+        """An encoder with `default=str` would otherwise write this in place of the parts."""
+        raise TypeError(f"cannot encode a {Unfilled.__name__}")
 
-Unfilled.__name__ = "part of a large dict from node.data (take copy.deepcopy of that dict)"
+
+Unfilled.__name__ = "part of a large value from node.data (take copy.deepcopy of that value)"
 
 
 class LazyDict(ProgramCopy, dict):
@@ -223,7 +230,7 @@ class LazyDict(ProgramCopy, dict):
 
     def _entries(self):
         """The stored entries, for a loop. Writes go on while a thread is in one."""
-        return self._stored if self._parts is not None else PyDict_Copy(self._stored)
+        return self._stored if self._parts is not None else PyDict_Copy(committed(self._stored))
 
     def _plain(self):
         cdef dict parts = self._parts
@@ -238,17 +245,17 @@ class LazyDict(ProgramCopy, dict):
         return self
 
     def __getitem__(self, key):
-        return part_of(self._parts, self._stored[key])
+        return part_of(self._parts, committed(self._stored)[key])
 
     def get(self, key, default=None, /):
-        part = self._stored.get(key, _nothing)
+        part = committed(self._stored).get(key, _nothing)
         return default if part is _nothing else part_of(self._parts, part)
 
     def __contains__(self, key):
-        return key in self._stored
+        return key in committed(self._stored)
 
     def __len__(self):
-        return len(self._stored)
+        return len(committed(self._stored))
 
     def __iter__(self):
         return iter(self._entries())
@@ -320,49 +327,64 @@ class LazyValues(ProgramCopy, ValuesView):
 
 
 class LazyList(ProgramCopy, list):
-    """Only its dicts are copied late, because `heapq` takes other elements past our methods."""
-
-    __slots__ = ("_parts",)
+    __slots__ = ("_stored", "_parts")
 
     def __init__(self, stored, bint is_read_only):
-        cdef list items = list_of(stored)
-        cdef PyObject* part
-        cdef Py_ssize_t at
-        cdef bint is_compared = len(items) > 2  # so that a heap of dicts would raise TypeError
-        for at in range(len(items)):
-            part = <PyObject*> PyList_GET_ITEM(items, at)
-            if not (is_immutable(part) or (is_compared and PyDict_Check(<object> part))):
-                items[at] = copy_part(<object> part, is_read_only, False)
-        list.extend(self, items)
         self._parts = None if is_read_only else {}
+        self._stored = stored
+        if len(stored) <= sizes.plain_list_max:
+            self._stored = list_of(stored)  # a write may change the original at any time
+            list.extend(self, self._stored)
+        else:
+            list.append(self, Unfilled())
 
-    def _part(self, part):
-        is_stored = PyDict_Check(part) and list.__len__(self) > 2
-        return part_of(self._parts, part) if is_stored else part
+    def _elements(self):
+        """The stored elements, for a loop. Writes go on while a thread is in one."""
+        return self._stored if self._parts is not None else list_of(committed(self._stored))
 
     def _plain(self):
-        return [self._part(part) for part in list.__iter__(self)]
+        cdef dict parts = self._parts
+        return [part_of(parts, part) for part in self._elements()]
 
     def _fill(self):
         list.__setitem__(self, slice(None), self._plain())
-        self._parts = None
+        self._stored = self._parts = None
         self.__class__ = FilledList
         return self
 
     def __getitem__(self, index):
-        found = list.__getitem__(self, index)
-        return [self._part(part) for part in found] if type(index) is slice else self._part(found)
+        cdef dict parts = self._parts
+        found = committed(self._stored)[index]
+        if type(index) is slice:
+            return [part_of(parts, part) for part in found]
+        return part_of(parts, found)
+
+    def __len__(self):
+        return len(committed(self._stored))
 
     def __iter__(self):
-        for part in list.__iter__(self):  # the loop's body may fill the list
-            yield self._part(part) if PyDict_Check(part) and type(self) is LazyList else part
+        return _lazy_elements(self, iter(self._elements()), 0, 1)
 
     def __reversed__(self):
-        for part in list.__reversed__(self):
-            yield self._part(part) if PyDict_Check(part) and type(self) is LazyList else part
+        elements = self._elements()
+        return _lazy_elements(self, reversed(elements), len(elements) - 1, -1)
 
     def copy(self):
         return self._plain()
+
+
+def _lazy_elements(items, stored, Py_ssize_t at, Py_ssize_t step):
+    """Yield the elements of a `LazyList`, which the loop's body may fill and change."""
+    cdef dict parts = items._parts
+    lazy = LazyList
+    for part in stored:
+        if type(items) is not lazy:
+            break
+        yield part_of(parts, part)
+        at += step
+    while type(items) is not lazy and 0 <= at < len(items):
+        yield items[at]
+        at += step
 
 
 class LazyValue(ProgramCopy):
@@ -380,7 +402,7 @@ class LazyValue(ProgramCopy):
         return type(self._value)
 
     def _plain(self):
-        return self._value.copy()
+        return committed(self._value).copy()
 
     def _fill(self):
         if not self._is_filled:
@@ -388,7 +410,7 @@ class LazyValue(ProgramCopy):
         return self._value
 
     def __getattr__(self, name):
-        found = getattr(self._value, name)
+        found = getattr(committed(self._value), name)
         if name in _OTHER_READS:
             return found
         if self._parts is not None:
@@ -396,55 +418,13 @@ class LazyValue(ProgramCopy):
         return _refuse_change if name in _OTHER_CHANGES else getattr(self._plain(), name)
 
     def __contains__(self, member):
-        return member in self._value
+        return member in committed(self._value)
 
     def __len__(self):
-        return len(self._value)
+        return len(committed(self._value))
 
     def __iter__(self):
         return iter(self._value if self._parts is not None else self._plain())
-
-
-class LazyLongList(LazyValue):
-    __slots__ = ()
-
-    @property
-    def __class__(self):
-        return list
-
-    def _plain(self):
-        return list(self)
-
-    def __getattr__(self, name):
-        if name in ("count", "index") and not self._parts:  # no part can have changed
-            return getattr(self._value, name)
-        if self._parts is None and name in _OTHER_CHANGES:
-            return _refuse_change
-        getattr(list, name)  # raises AttributeError before anything is copied
-        return getattr(self._plain() if self._parts is None else self._fill(), name)
-
-    def __contains__(self, element):
-        return element in (self._fill() if self._parts else self._value)
-
-    def __getitem__(self, index):
-        found = self._value[index]
-        if self._is_filled:
-            return found
-        if type(index) is slice:
-            return list(_parts_in(self._parts, found))
-        return part_of(self._parts, found)
-
-    def _in_order(self, order):
-        if self._is_filled:
-            return order(self._value)
-        stored = self._value if self._parts is not None else list_of(self._value)
-        return _parts_in(self._parts, order(stored))
-
-    def __iter__(self):
-        return self._in_order(iter)
-
-    def __reversed__(self):
-        return self._in_order(reversed)
 
 
 def _filling(name):
@@ -482,7 +462,7 @@ cdef add_methods():
 
     for kind, operators in (
         (LazyDict, ["or"]), (LazyList, ["add", "mul"]),
-        (LazyValue, ["add", "mul", "or", "and", "sub", "xor"]),
+        (LazyValue, ["or", "and", "sub", "xor"]),
     ):
         kind.__repr__ = _on_plain(repr)
         for name in ("eq", "ne", "lt", "le", "gt", "ge", *operators):
@@ -496,7 +476,7 @@ cdef add_methods():
 
 def _searching(name):
     def search(self, *args):
-        return getattr(list, name)(self._plain() if self._parts else self, *args)
+        return getattr(self._plain() if self._parts else committed(self._stored), name)(*args)
 
     return PyInstanceMethod_New(search)
 

@@ -29,6 +29,7 @@ cdef class Deadlines(DeadlineTable):
 
     def __contains__(self, key, /):
         self.tracker.guard.read(key)
+        self.tracker.journal.await_end()
         return self.has(key)
 
     def __getitem__(self, key, /):
@@ -40,12 +41,14 @@ cdef class Deadlines(DeadlineTable):
     def get(self, key, default=None, /):
         """As `dict.get`."""
         self.tracker.guard.read(key)
+        self.tracker.journal.await_end()
         deadline = self.lookup(<PyObject*> key)
         return default if deadline is None else deadline
 
     def keys(self, /):
         """A list of the keys, in an order that differs from node to node."""
         self.tracker.guard.walk()
+        self.tracker.journal.await_end()
         return [key for key, _ in self.items()]
 
     def __iter__(self):

@@ -1,15 +1,16 @@
-# Lets `heapq` work on a large list that a write handler has fetched. Included by _keyspace.pyx.
+# Lets `heapq` work on our own subclasses of `list`. Included by _keyspace.pyx.
 #
 # Its C functions reach into any list directly, past the methods that tell the journal of a change
-# (_keyspace_tracked.pxi). So for a tracked list, heapq_detours.h leads them here. These functions
-# make the same comparisons and the same moves by subscript, even if a comparison fails.
+# (_keyspace_tracked.pxi), or that fill or protect a copy (_keyspace_copies.pxi). So for such a
+# list, heapq_detours.h leads them here. These functions make the same comparisons and the same
+# moves by subscript, even if a comparison fails.
 
 import _heapq
 from functools import partial
 from operator import gt, lt
 
 cdef extern from "heapq_detours.h":
-    bint add_detour(object function, PyTypeObject* kind, object target) noexcept
+    bint add_detour(object function, tuple kinds, object target) noexcept
 
 
 cdef int rise(object heap, Py_ssize_t at, object item, object precedes) except -1:
@@ -70,11 +71,11 @@ cdef divert_heapq():
         "heappush": _heap_push, "heapreplace": _heap_replace, "heappop": _heap_pop,
         "heappushpop": _heap_push_pop, "heapify": _heapify,
     }
-    kind = tracked_kind(list)
+    kinds = tracked_kind(list), LazyList, ReadOnlyList
     for name, function in functions.items():
         for suffix, precedes in (("", lt), ("_max", gt)):
             target = partial(function, precedes)
-            if not add_detour(getattr(_heapq, name + suffix), <PyTypeObject*> kind, target):
+            if not add_detour(getattr(_heapq, name + suffix), kinds, target):
                 raise ImportError("pyraft-fast cannot follow heapq; use a supported CPython")
 
 

@@ -22,6 +22,9 @@ cdef extern from *:
     """
     PyObject* handling_journal  # the one whose handler this thread is running, or NULL
 
+cdef enum:
+    WAIT_SECONDS_MAX = 10  # of a thread for a run, which may itself be waiting for that thread
+
 cdef object _unassigned = object()  # in `written`: the key has only lost its value or a deadline
 
 
@@ -32,6 +35,7 @@ cdef class Journal:
     cdef readonly bint is_open
     cdef readonly bint has_handler  # the run is a handler's, and not a script's
     cdef unsigned long thread
+    cdef object data_lock  # or None while no other thread reads the data
     cdef Log newest
     cdef KeyLog spare  # saves most runs two allocations
     cdef list commit_calls
@@ -79,6 +83,21 @@ cdef class Journal:
 
     cdef inline bint is_here(self) noexcept:
         return self.is_open and self.thread == PyThread_get_thread_ident()
+
+    cdef void share_lock(self, object data_lock) noexcept:
+        self.data_lock = data_lock
+
+    cdef inline int await_end(self) except -1:
+        """Keep another thread from seeing changes that may yet be undone."""
+        if self.is_open or self.newest is not None:
+            if self.data_lock is not None and self.thread != PyThread_get_thread_ident():
+                if not self.data_lock.acquire(True, WAIT_SECONDS_MAX):
+                    raise RuntimeError(
+                        f"a write has held node.data for over {WAIT_SECONDS_MAX} s. If a handler "
+                        "waits for this thread, it must pass the values to it"
+                    )
+                self.data_lock.release()
+        return 0
 
     def on_commit(self, function, /, *arguments):
         """Call a function if the run commits, or at once if there is no run."""

@@ -115,16 +115,17 @@ cdef class KeyTracker:
         self.guard = other.guard
         self.held_lists = other.held_lists
 
-    def reserve(self, is_in_programs, /):
+    def reserve(self, is_in_programs, data_lock=None, /):
         """Let only this thread change the data, and only while `is_in_programs()` is false.
 
-        None lifts that restriction.
+        None lifts that restriction. Other threads wait for `data_lock` while a run may be undone.
 
         The server calls this from the serving thread when the node starts. The program's own tasks
         and callbacks may run in that thread too, but on one node only, so they must not write.
         """
         self.owner = 0 if is_in_programs is None else PyThread_get_thread_ident()
         self.is_in_programs = is_in_programs
+        self.journal.share_lock(data_lock)
 
     # The state
 
@@ -265,6 +266,7 @@ cdef class KeyTracker:
 
     cdef int use_all_keys(self) except -1:
         self.guard.walk()
+        self.journal.await_end()
         return self.expire(_nothing)
 
     def expire_key(self, key, /):

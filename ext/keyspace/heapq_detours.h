@@ -1,7 +1,7 @@
-/* Diverts the functions of `heapq` when their heap is of one type. _keyspace_heaps.pxi says why.
+/* Diverts the functions of `heapq` when their heap is of our types. _keyspace_heaps.pxi says why.
  *
  * We replace the C function behind each function object, since a program may have imported that
- * object under any name. For any other heap, the detour is one comparison. */
+ * object under any name. For a plain list, the detour is one comparison. */
 #ifndef PYRAFT_FAST_HEAPQ_DETOURS_H
 #define PYRAFT_FAST_HEAPQ_DETOURS_H
 
@@ -17,15 +17,22 @@ typedef struct {
 
 static detour detours[DETOURS_MAX];
 static int detour_count;
-static PyTypeObject *detoured_kind;
+static PyObject *detoured_kinds;
+
+static inline int is_detoured(PyObject *heap) {
+    if (PyList_CheckExact(heap)) return 0;
+    for (Py_ssize_t at = 0; at < PyTuple_GET_SIZE(detoured_kinds); at++)
+        if (PyTuple_GET_ITEM(detoured_kinds, at) == (PyObject *) Py_TYPE(heap)) return 1;
+    return 0;
+}
 
 #define DETOUR(n)                                                                                  \
     static PyObject *detour_one_##n(PyObject *module, PyObject *heap) {                            \
-        if (Py_IS_TYPE(heap, detoured_kind)) return PyObject_CallOneArg(detours[n].target, heap);  \
+        if (is_detoured(heap)) return PyObject_CallOneArg(detours[n].target, heap);                \
         return detours[n].original(module, heap);                                                  \
     }                                                                                              \
     static PyObject *detour_fast_##n(PyObject *module, PyObject *const *given, Py_ssize_t count) { \
-        if (count > 0 && Py_IS_TYPE(given[0], detoured_kind))                                      \
+        if (count > 0 && is_detoured(given[0]))                                                    \
             return PyObject_Vectorcall(detours[n].target, given, (size_t) count, NULL);            \
         return ((PyCFunctionFast) (void (*)(void)) detours[n].original)(module, given, count);     \
     }
@@ -35,8 +42,8 @@ static PyTypeObject *detoured_kind;
 EACH_DETOUR(DETOUR)
 static const PyCFunction detour_functions[DETOURS_MAX][2] = {EACH_DETOUR(DETOUR_PAIR)};
 
-/* Make `function` call `target` for a first argument of this kind. Returns whether it could. */
-static int add_detour(PyObject *function, PyTypeObject *kind, PyObject *target) {
+/* Make `function` call `target` for a first argument of these kinds. Returns whether it could. */
+static int add_detour(PyObject *function, PyObject *kinds, PyObject *target) {
     if (!PyCFunction_CheckExact(function) || detour_count == DETOURS_MAX) return 0;
     PyMethodDef **definition = &((PyCFunctionObject *) function)->m_ml;
     int flags = (*definition)->ml_flags;
@@ -45,7 +52,7 @@ static int add_detour(PyObject *function, PyTypeObject *kind, PyObject *target) 
     detour *added = &detours[detour_count];
     *added = (detour){**definition, (*definition)->ml_meth, Py_NewRef(target)};
     added->definition.ml_meth = detour_functions[detour_count++][flags == METH_FASTCALL];
-    detoured_kind = kind;
+    Py_XSETREF(detoured_kinds, Py_NewRef(kinds));
     *definition = &added->definition;
     return 1;
 }

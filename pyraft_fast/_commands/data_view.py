@@ -22,9 +22,9 @@ class DataView:
     data: Keyspace
     """The keys and their values, as a dict that only write handlers may change.
 
-    Use `str` for keys and for the fields of a hash. A list of more than 10,000 elements has the
-    methods of a list, but `isinstance` and `json` need `list(value)`. Likewise, an encoder that is
-    written in C, such as msgspec, needs `dict(node.data)`.
+    Use `str` for keys and for the fields of a hash. In a write, a list of more than 10,000
+    elements has the methods of a list, but `isinstance` and `json` need `list(value)`. An encoder
+    that is written in C, such as msgspec, needs `dict(node.data)`.
 
     Outside a write, expired keys are hidden, and you get copies of the values. Those of threads
     and callbacks are read-only; `copy.deepcopy` makes a plain one, which any encoder can read. The

@@ -1,6 +1,7 @@
 """What a handler changed, in 64 bits: the keyspace that notes touched keys, and value digests."""
 
 from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, Sequence, ValuesView
+from threading import RLock
 from typing import Any, Final, disjoint_base, final
 
 from pyraft_fast._native._deadlines import DeadlineTable
@@ -137,7 +138,9 @@ class KeyTracker:
     def confirm_no_expiry(self, key: object, /) -> None: ...
     def check_update(self, key: object) -> None: ...
     def check_write(self, what: object, /) -> None: ...
-    def reserve(self, is_in_programs: Callable[[], bool] | None, /) -> None: ...
+    def reserve(
+        self, is_in_programs: Callable[[], bool] | None, data_lock: RLock | None = None, /
+    ) -> None: ...
 
 @final
 class StringView:

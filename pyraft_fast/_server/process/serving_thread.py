@@ -103,7 +103,7 @@ class ServingThread:
         self.ident = threading.get_ident()
         # From now on only this thread may change the data, and not from the program's own
         # callbacks.
-        self._host.store.tracker.reserve(service.is_in_programs_callback)
+        self._host.store.tracker.reserve(service.is_in_programs_callback, self._host.data_lock)
 
         try:
             service.replica.machines.watchdog.start()

@@ -5,6 +5,7 @@ import decimal
 import heapq
 import json
 import pickle
+import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
@@ -12,8 +13,10 @@ from contextvars import ContextVar
 import msgspec
 import pytest
 
+from pyraft_fast._native._keyspace import JournaledHandler
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.copies import copied
+from pyraft_fast._store.handler_checker import HandlerChecker
 from pyraft_fast.raft import RaftNode
 from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
@@ -39,6 +42,7 @@ dict(d["users"]), {**d["users"]}, d["users"] | {"x": 1}, {"x": 1} | d["users"], 
 d["users"] == VALUES["users"], VALUES["users"] != d["users"], d["jobs"] == VALUES["jobs"]
 repr(d["users"]), repr(d["jobs"]), isinstance(d["users"], dict), isinstance(d["jobs"], list)
 json.dumps(d["users"]), pickle.loads(pickle.dumps(d["jobs"])), copy.copy(d["users"])
+json.dumps(d["jobs"]), json.dumps(d["heap"], default=str), json.dumps(d["users"], default=str)
 d["jobs"][1], d["jobs"][-1], d["jobs"][1:3], [*reversed(d["jobs"])], len(d["jobs"])
 d["jobs"] + [1], [1] + d["jobs"], d["jobs"] * 2, d["jobs"].copy(), d["heap"] < [[1]]
 d["jobs"].index({"id": 2, "log": [2]}), d["jobs"].count(7), VALUES["jobs"][3] in d["jobs"]
@@ -66,6 +70,10 @@ d["jobs"].__iadd__([1])
 ([] + d["jobs"])[0].clear()
 sorted(d["jobs"], key=len)[0].clear()
 [value.clear() for value in d.values()]
+[(job["id"], job["id"] % 2 and d["jobs"].pop(0)) for job in d["jobs"]]
+[job["id"] == 3 and d["jobs"].reverse() or job["id"] for job in reversed(d["jobs"])]
+heapq.heappop(d["heap"])[1].clear()
+heapq.heappush(d["heap"], [-1])
 """.strip().splitlines()
 
 
@@ -127,7 +135,7 @@ def test_a_copy_reads_like_the_stored_value(node, run):
 
 def test_a_read_handler_changes_only_its_own_copy(node):
     only_in_reads = [
-        'heapq.heappop(d["heap"])[1].clear()',
+        'msgspec.json.encode([d["users"], d["jobs"]], enc_hook=str)',
         'msgspec.json.encode(d["users"]), msgspec.json.encode(d["jobs"]), json.dumps(d["jobs"])',
     ]
     for change in CHANGES + only_in_reads:
@@ -283,3 +291,56 @@ def test_a_read_that_a_write_requests_works_on_copies(count):
         assert [cluster.send("add") for _ in range(20)] == [1 - count] * 20
         expected = [{"id": -number} for number in range(count)] + [{"id": 1}] * 20
         assert copy.deepcopy(cluster.node.data["jobs"]) == expected
+
+
+@pytest.mark.parametrize(
+    "look",
+    [
+        'd.get("mail")',
+        '"mail" in d',
+        "len(d)",
+        'deadlines.get("heap")',
+        'copy.deepcopy(d["users"])',
+        'copy.deepcopy(users["ann"]), "cy" in users',
+        "len(users)",
+        "copy.deepcopy([*jobs])",
+        'len(jobs), jobs[-1]["id"]',
+    ],
+)
+def test_a_thread_does_not_see_a_write_that_is_undone(node, look):
+    class DataLock:
+        """Tells the handler that the thread has come to wait."""
+
+        def acquire(self, blocking, seconds):
+            has_looked.set()
+            return has_ended.wait(seconds)
+
+        def release(self):
+            pass
+
+    def see():
+        try:
+            return eval(look, {"d": node.data, "deadlines": deadlines, "copy": copy, **held})
+        finally:
+            has_looked.set()
+
+    def order(node, words):
+        node.data["mail"] = "sent"
+        deadlines["heap"] = 1 << 50
+        node.data["users"]["ann"]["name"] = node.data["users"].pop("cy")["name"]
+        node.data["jobs"].append({"id": 9})
+        has_looked.clear()
+        futures.append(pool.submit(see))
+        assert has_looked.wait(10)
+        raise LookupError("sold out")
+
+    deadlines = node.store.deadlines
+    has_looked, has_ended, futures = threading.Event(), threading.Event(), []
+    node.store.tracker.reserve(lambda: False, DataLock())
+    with ThreadPoolExecutor(1) as pool:
+        held = pool.submit(lambda: {key: node.data[key] for key in ("users", "jobs")}).result()
+        before = pool.submit(see).result()
+        with pytest.raises(LookupError, match="sold out"):
+            JournaledHandler(order, node.store, HandlerChecker(node.store, "order")).call(node, [])
+        has_ended.set()
+        assert futures[0].result() == before
