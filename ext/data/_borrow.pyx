@@ -94,7 +94,7 @@ cdef class Loop:
         cdef Py_ssize_t known
         name = next(self.names, None)
         if self.table.resizes != self.resizes:
-            self.table.warn_loop()
+            self.table.note_full_scan()  # raises if the command has ended
             while name is not None and not self.table.has(name):
                 name = next(self.names, None)
         if name is None:

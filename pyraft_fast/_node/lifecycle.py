@@ -47,6 +47,7 @@ from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError, StorageError
 from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.worker.worker import Worker
 lazy from pyraft_fast._server.web.server import Web
 
@@ -279,7 +280,7 @@ class Lifecycle(DataView):
         """
         self._load_lazy_imports()
         if self.engine.uses_folder:  # the tools that replay a log must get at any program's data
-            self._check_handlers()
+            self._check_program()
         is_shared = self.is_shared or self.settings.dedicated or assignment is not None
         run = self._this_run = _Run(self._this_run.modules, is_requested=True)
         if is_shared and self.engine.uses_folder:
@@ -322,10 +323,10 @@ class Lifecycle(DataView):
             for release in lineage.releases.values():
                 load_lazy_imports(release.program_code())
 
-    def _check_handlers(self) -> None:
-        """Raise StartError if a write handler would not do the same on every node."""
+    def _check_program(self) -> None:
+        """Raise StartError for a mistake in a write handler or a machine that would harm data."""
         specs = [spec for worker in self.worker_map.values() for spec in worker.table.own_specs()]
-        if refusal := refusal_of(specs):
+        if refusal := refusal_of(specs) or refusal_of_machines(self.machines):
             raise StartError(refusal)
 
     def _write_first_snapshot(self) -> None:

@@ -187,7 +187,8 @@ QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not 
 # A write handler that fails, or a script that is stopped, is undone. All that a handler stores is
 # checked when it ends, and the entry that reaches this level separates what is shared already.
 JOURNAL: Final = 12
-# A handler fails for a likely mistake, such as an assignment that silently removes a deadline.
+# A handler fails for a likely mistake, such as an assignment that silently removes a deadline. So
+# does a machine's command that it calls, whose queries also find the items with a None.
 REFUSED_MISTAKES: Final = 12
 CATALOG_HISTORY: Final = 12  # the catalog has the migrations that have run, and all commands
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string

@@ -12,10 +12,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.urls import MALFORMED, TLS_SCHEMES, escape_credentials, parse_url
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import ConfigError
-
-logger = get_logger(__name__)
 
 DEFAULT_HOST: Final = "127.0.0.1"
 TLS_OPTIONS: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
@@ -36,7 +33,7 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
 
     `tls` is a CA certificate file or an SSL context. A user, password, database or TLS option in
     one URL applies to all members. If URLs disagree, the last one wins. TLS is used if `tls` is
-    given or any URL asks for it. Otherwise the TLS options are ignored, with a warning.
+    given or any URL asks for it. The TLS options are refused without it.
     """
     texts = [members] if isinstance(members, str) else members
     listed = [*_split(text) for text in texts]
@@ -64,9 +61,8 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
         has_tls |= url.scheme in TLS_SCHEMES
         files |= url.options
     if files and not has_tls:
-        logger.warning(
-            "the connection is not encrypted, because redis:// ignores %s; write rediss:// for TLS",
-            ", ".join(files),
+        raise ConfigError(
+            f"an address has {', '.join(files)}, but redis:// is not encrypted: write rediss://"
         )
     return found._replace(context=_context(tls, files)) if has_tls else found
 

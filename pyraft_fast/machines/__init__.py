@@ -29,6 +29,7 @@ The modules beside them connect machines to a node:
     _machines      registers the classes, and has `_instance` create their objects
     _command       puts a method into the handler table, with `_preparation`, `_command_run` and
                    `_waiting`
+    _refusal       the mistakes in a class for which a node does not start
     _reading       runs other functions like reads, for the next three modules
     _changes       `node.changes` and `node.until`
     _preview       the state as the status page shows it

@@ -50,6 +50,7 @@ from pyraft_fast.machines._instance import changed_key
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.fields import StoredFields
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.answer import refuse_truth
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 
 RETRY_SECONDS: Final = 0.1  # before asking for the whole state again
@@ -318,6 +319,9 @@ class Condition[T](AwaitableCall[T]):
     def __init__(self, read: PendingRead, seconds: float | None) -> None:
         self._read = read
         self._seconds = seconds
+
+    def __bool__(self) -> bool:
+        return refuse_truth("the result of `until`")
 
     def get(self) -> T:
         """Block until the condition holds. Raises TimeoutError."""

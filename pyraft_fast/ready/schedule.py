@@ -39,17 +39,13 @@ from bisect import bisect
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from functools import lru_cache
 from typing import Final
 
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.ready._checks import check_lease, check_upgraded, is_upgraded
-
-logger = get_logger(__name__)
 
 DAY_SECONDS: Final = 86_400
 SAME_TIME_SECONDS: Final = 0.001  # `_plan` may set a run some microseconds later
@@ -109,9 +105,9 @@ class Schedule(Machine):
         """Schedules a recurring job; false if the same schedule already exists.
 
         The first run is due at `first`, or else after `seconds`. If the job exists with the same
-        period and body, but runs at other times than `first` implies, `move` says whether to change
-        them. By default they stay, with a warning. A run that has been claimed keeps its lease, and
-        the new times apply once it is done.
+        period and body, but runs at other times than `first` implies, `move` must say whether to
+        change them. A run that has been claimed keeps its lease, and the new times apply once it is
+        done.
         """
         if not seconds > 0:
             raise CommandError(f"a job cannot run every {seconds} s")
@@ -132,8 +128,11 @@ class Schedule(Machine):
         # The job is the same, except perhaps for its times.
         if first is None or _is_in_series(first, seconds, self.next_starts.get(name, known.due)):
             return False
-        if move is None:
-            _warn_of_unmoved(self.machine_name, name)
+        if move is None and self._work.refuses_mistakes():
+            raise CommandError(
+                f"job {name!r} runs at other times than `first` asks for. Pass move=True to move "
+                "it, or move=False if `first` is only meant for a new job"
+            )
         if move and name in self.claim_owners:
             self.next_starts[name] = first
         elif move:
@@ -438,13 +437,3 @@ def _is_in_series(first: datetime, seconds: float, due: datetime) -> bool:
     """Whether `due` is a whole number of periods away from `first`, within a millisecond."""
     nearest = _last_in_series(first, seconds, due + timedelta(seconds=SAME_TIME_SECONDS))
     return due.timestamp() - nearest.timestamp() < SAME_TIME_SECONDS
-
-
-@lru_cache(maxsize=1024)  # once for each job
-def _warn_of_unmoved(machine: str, name: str) -> None:
-    logger.warning(
-        "%s.every: job %r keeps its times, although `first` asks for others. Pass move=True to "
-        "move it, or move=False if `first` is only meant for a new job",
-        machine,
-        name,
-    )

@@ -64,7 +64,7 @@ from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
 from pyraft_fast.testing._history import History
 from pyraft_fast.testing._importer import stop_script
 from pyraft_fast.testing._nodes import become, handlers_of, stand_in
-from pyraft_fast.testing._programs import NotFound, ProgramCode
+from pyraft_fast.testing._programs import NotFound, ProgramCode, check_machine
 from pyraft_fast.testing._replay import replay_log
 from pyraft_fast.testing._replica import InProcessReplica
 from pyraft_fast.testing._replies import Reply, as_received, warn_if_unsendable
@@ -340,6 +340,7 @@ class Cluster:
             # Check the class and the earlier versions that it lists.
             for cls in classes_of(kind).values():
                 shape_of(cls)  # an invalid class raises here, before any node has stopped
+            check_machine(kind)
 
         with self._lock:
             # Record the old schemas, from which the migration will start. If an earlier upgrade was

@@ -20,7 +20,8 @@ from pyraft_fast._commands.handlers.signatures import adapted
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.table import CALLBACKS, checked_entry
 from pyraft_fast.errors import ConfigError, RaftException
-from pyraft_fast.machines._classes.machine import Machine, check_class
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._importer import MAIN, find, load
 from pyraft_fast.worker.base_worker import BaseWorker
@@ -93,6 +94,12 @@ class BuiltIn(Worker):
         return built_in().get(name)
 
 
+def check_machine(kind: type[Machine]) -> None:
+    """Raise ConfigError for a class with which a real node would not start."""
+    if refusal := refusal_of_machines([kind]):
+        raise ConfigError(refusal)
+
+
 class ProgramCode(MutableMapping[str, Any]):
     """The code that every replica runs. As a mapping, it holds the handlers that the test adds."""
 
@@ -146,7 +153,7 @@ class ProgramCode(MutableMapping[str, Any]):
     def add(self, kind: type[Machine]) -> None:
         """Add a machine to all nodes."""
         if kind not in self.machines:
-            check_class(kind)
+            check_machine(kind)
             name = getattr(kind, "machine_name", None)
             for node in self._nodes:
                 # `lineages` has the node's machines by name. If the node knows the name but not

@@ -43,7 +43,7 @@ class Shop(Machine):
 
     @write
     def put(self, name: str, item: Item) -> Item:
-        self.items[name] = item
+        self.items.set(name, item, keep_expiry=False)
         return item
 
     @write

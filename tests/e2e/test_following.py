@@ -22,7 +22,7 @@ class Stock(Machine):
 
     @write
     def put(self, item: str, amount: int, seconds: float = 0) -> None:
-        self.amounts[item] = amount
+        self.amounts.set(item, amount, keep_expiry=False)
         if seconds:
             self.amounts.expire(item, seconds)
         self.writes += 1

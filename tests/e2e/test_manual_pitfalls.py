@@ -1,17 +1,15 @@
 """The wrong code in docs/pitfalls.md loses data as the page says, and the right code does not."""
 
 import asyncio
-import itertools
 import textwrap
 from collections.abc import Iterator
-from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
 import pytest
 from pydantic import BaseModel
 
-from pyraft_fast import Machine, RaftNode, Table, read, write
+from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.client import Client
 from pyraft_fast.errors import Unavailable, Uncertain
 from pyraft_fast.ready import Queue
@@ -19,8 +17,7 @@ from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, free_port
 from tests.support.manual import example, run_async
 
-COUNTER = itertools.count(1)
-current_user = ContextVar("current_user", default="nobody")
+CARTS: dict[str, list[str]] = {}
 
 
 class WrongPassword(Exception):
@@ -34,13 +31,6 @@ class Order(BaseModel):
     _attempts: int = 0
 
 
-class Session(BaseModel):
-    user: str
-
-    def __init__(self, user: str) -> None:
-        super().__init__(user=user)
-
-
 class UserPatch(BaseModel):
     name: str = ""
     city: str = ""
@@ -48,9 +38,8 @@ class UserPatch(BaseModel):
 
 class Orders(Machine):
     orders: dict[str, Order]
-    last_id: int = 0
+    carts: dict[str, list[str]]
     failures: dict[str, int]
-    sessions: Table[str, Session]
     patches: dict[str, UserPatch]
     pending: dict[str, dict[str, Any]]
 
@@ -60,7 +49,7 @@ class Orders(Machine):
         self.failures.setdefault("ann", 0)
         order = self.orders.setdefault("a", Order())
         names = {**globals(), "self": self, "order": order, "id": "a", "cents": 0}
-        names.update(user="ann", name="ann", patch=UserPatch(name="ann"))
+        names.update(items=["pen"], name="ann", patch=UserPatch(name="ann"))
         source = "def body():\n" + textwrap.indent(code, "    ")
         exec(compile(source, "pitfalls.md", "exec", optimize=optimize), names)
         return names["body"]()
@@ -121,24 +110,13 @@ def node(tmp_path: Path) -> Iterator[RaftNode]:
         yield node
 
 
-def test_a_global_counter_starts_over_in_a_new_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    wrong, right = halves("COUNTER")
+def test_a_global_dict_starts_empty_in_a_new_process(monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster(Orders) as cluster:
-        for expected in (1, 2):
-            monkeypatch.setitem(globals(), "COUNTER", itertools.count(1))  # as on the next leader
-            assert cluster[Orders].run(f"{wrong}\nreturn id") == 1
-            assert cluster[Orders].run(f"{right}\nreturn self.last_id") == expected
-            cluster.change_leader()
-
-
-def test_a_write_does_not_see_its_callers_context(node: RaftNode) -> None:
-    token = current_user.set("ann")
-    try:
-        for code, owner in zip(halves("current_user"), ("nobody", "ann"), strict=True):
-            node.sync[Orders].run(code)
-            assert node.sync[Orders].get("a").owner == owner
-    finally:
-        current_user.reset(token)
+        for code in halves("CARTS"):
+            cluster[Orders].run(code)
+        monkeypatch.setitem(globals(), "CARTS", {})  # as on the next leader
+        cluster.change_leader()
+        assert cluster[Orders].run("return [id in CARTS, id in self.carts]") == [False, True]
 
 
 def test_an_exception_undoes_the_count_of_failures() -> None:
@@ -165,16 +143,6 @@ def test_a_stored_patch_forgets_which_fields_were_set() -> None:
         run(right)
         assert "city" in run("return self.patches[id].model_dump(exclude_unset=True)")
         assert UserPatch.model_validate(run("return self.pending[id]")).model_fields_set == {"name"}
-
-
-def test_an_assignment_removes_an_expiry() -> None:
-    with Cluster(Orders) as cluster:
-        run = cluster[Orders].run
-        for code, is_left in zip(halves("keep_expiry"), (True, False), strict=True):
-            run("self.sessions[id] = Session('bob')\nself.sessions.expire(id, 60)")
-            run(code)
-            cluster.pass_time(61)
-            assert run("return id in self.sessions") == is_left
 
 
 def test_an_optimized_python_skips_only_the_assertion() -> None:

@@ -59,6 +59,10 @@ class Expected(msgspec.Struct):
 def unpack(name: str, place: Path) -> Expected:
     with tarfile.open(FOLDERS / f"{name}.tar.xz") as archive:
         archive.extractall(place, filter="data")
+    # The upgrade to 0.12 asks for this edit, which must not keep an old log from being replayed.
+    program = place / "program.py"
+    if program.exists():
+        program.write_text(program.read_text().replace(".values(year)", ".values(low=year)"))
     return msgspec.json.decode((place / "expected.json").read_bytes(), type=Expected)
 
 

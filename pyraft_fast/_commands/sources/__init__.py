@@ -25,9 +25,11 @@ it might use. That is a *guess*, and the user gets a warning that names it.
 
 A second, narrower search finds the code that surely runs, so that a program can be refused for it:
 
-    calls.py          follows the calls from any function
-    flow.py           says whether a value in that code can reach the data or the answer
-    determinism.py    the mistakes of write handlers, such as `time.time()`
+    calls.py              follows the calls from any function
+    flow.py               says whether a value in that code can reach the data or the answer
+    determinism.py        the mistakes of write handlers, such as `time.time()`
+    machine_flow.py       the same question for a machine, whose data are its fields
+    machine_mistakes.py   the mistakes of machines, such as ids from a global counter
 
 In this package, a variable called `node` is a node of a syntax tree, and a `Place` is such a node
 with its module. Only names such as `is_node`, `makes_node` and `node_members` mean a `RaftNode`. A

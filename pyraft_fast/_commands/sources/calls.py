@@ -53,8 +53,9 @@ class Reached:
         # The classes of the objects on which each method is called
         self._owners: dict[ast.AST, list[Place]] = {}
         self._waiting = deque(functions)
+        self._first_owners = [*owners]
 
-        for owner in owners:
+        for owner in self._first_owners:
             for kind in self._lineage(owner):
                 for member in self.entries.intersection(ast.iter_child_nodes(kind[1])):
                     self._owners.setdefault(member, []).append(owner)
@@ -138,6 +139,41 @@ class Reached:
             case ast.Assign(value=value) | ast.AnnAssign(value=ast.expr() as value):
                 return [(holder, value)]
         return []
+
+    def lasting_class(self, module: SourceModule, node: ast.AST) -> str:
+        """The library's class of an object that is made before the command runs, or ""."""
+        for holder, value in self.values(module, node):
+            is_lasting = next(holder.scopes(value)) not in self.functions
+            if is_lasting and isinstance(value, ast.Call):
+                meanings = self.meanings(holder, value.func)
+                return next((one for one in meanings if isinstance(one, str)), "")
+        return ""
+
+    def default_factories(
+        self, module: SourceModule, call: ast.Call
+    ) -> Iterator[tuple[Place, ast.expr]]:
+        """The fields such as `id: UUID = field(default_factory=uuid4)` that a call leaves out.
+
+        Each comes with its factory.
+        """
+        given = {keyword.arg for keyword in call.keywords}
+        if None in given or any(isinstance(one, ast.Starred) for one in call.args):
+            return
+        for meaning in self.meanings(module, call.func):
+            if isinstance(meaning, str) or not isinstance(meaning[1], ast.ClassDef):
+                continue
+            fields = [member for member in meaning[1].body if isinstance(member, ast.AnnAssign)]
+            for field in fields[len(call.args) :]:
+                if ast.unparse(field.target) in given:
+                    continue
+                for keyword in getattr(field.value, "keywords", ()):
+                    if keyword.arg in ("default_factory", "factory"):
+                        yield (meaning[0], field), keyword.value
+
+    def is_owner(self, module: SourceModule, node: ast.AST) -> bool:
+        """Whether an expression is the `self` of the functions with which the search began."""
+        is_self = isinstance(node, ast.Name) and node.id in ("self", "cls")
+        return is_self and any(one in self._first_owners for one in self._own_classes(module, node))
 
     def _classes_of(self, module: SourceModule, node: ast.AST, depth: int) -> list[Place]:
         """The program's classes that an expression stands for, or of which it is an instance."""

@@ -5,7 +5,7 @@ no proof of the opposite: `_server.digests` notices the handlers that differ in 
 """
 
 import ast
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -105,11 +105,15 @@ def mistakes_in(handler: Callable[..., object]) -> tuple[str, ...]:
 def _mistakes(
     names: Names, functions: tuple[Place, ...], owners: tuple[Place, ...]
 ) -> tuple[str, ...]:
-    search = _Search(names, Reached(names, functions, owners))
+    return described(_Search(names, Reached(names, functions, owners)).mistakes())
+
+
+def described(mistakes: Iterable[tuple[Mistake, Place]]) -> tuple[str, ...]:
+    """A text for each mistake, which goes on after the name of its command."""
     texts = (
         f"{mistake.what} in {module.path}, line {getattr(node, 'lineno', 0)}: "
         f"{ast.unparse(node)[:CODE_CHARS_MAX]}. {mistake.remedy}."
-        for mistake, (module, node) in search.mistakes()
+        for mistake, (module, node) in mistakes
     )
     return tuple(dict.fromkeys(texts))
 
@@ -151,51 +155,26 @@ class _Search:
 
     def _draws(self, module: SourceModule, call: ast.Call) -> Iterator[tuple[Mistake, Place]]:
         """The values that a call takes from the clock or from chance, and where it says so."""
-        for meaning in self._reached.meanings(module, call.func):
-            if not isinstance(meaning, str):
-                yield from self._generated_defaults(meaning, call)
+        for field, factory in self._reached.default_factories(module, call):
+            for mistake in self._mistakes_of_factory(field[0], factory):
+                yield mistake, field
         for mistake in _mistakes_of_call(self._reached, module, call):
             yield mistake, (module, call)
         match call:
             case ast.Call(ast.Name("next"), [counter]):
-                if self._lasting_object(module, counter) == "itertools.count":
+                if self._reached.lasting_class(module, counter) == "itertools.count":
                     yield VARIABLE, (module, call)
             case ast.Call(ast.Attribute(generator)):
-                kind = self._lasting_object(module, generator)
+                kind = self._reached.lasting_class(module, generator)
                 if kind in ("random.SystemRandom", "secrets.SystemRandom"):
                     yield SECRET, (module, call)
                 elif kind in GENERATORS and not self._is_seeded_anew(generator):
                     yield RANDOM, (module, call)
 
-    def _lasting_object(self, module: SourceModule, node: ast.AST) -> str:
-        """The library's class of an object that is made before the handler runs, or ""."""
-        for holder, value in self._reached.values(module, node):
-            is_lasting = next(holder.scopes(value)) not in self._reached.functions
-            if is_lasting and isinstance(value, ast.Call):
-                meanings = self._reached.meanings(holder, value.func)
-                return next((one for one in meanings if isinstance(one, str)), "")
-        return ""
-
     def _is_seeded_anew(self, generator: ast.AST) -> bool:
         seed = f"{ast.unparse(generator)}.seed"
         calls = (node for _, node in self._reached.nodes if isinstance(node, ast.Call))
         return any(call.args and ast.unparse(call.func) == seed for call in calls)
-
-    def _generated_defaults(self, kind: Place, call: ast.Call) -> Iterator[tuple[Mistake, Place]]:
-        """The fields such as `id: UUID = field(default_factory=uuid4)` that a call leaves out."""
-        module, definition = kind
-        given = {keyword.arg for keyword in call.keywords}
-        is_spread = None in given or any(isinstance(one, ast.Starred) for one in call.args)
-        if is_spread or not isinstance(definition, ast.ClassDef):
-            return
-        fields = [member for member in definition.body if isinstance(member, ast.AnnAssign)]
-        for field in fields[len(call.args) :]:
-            if ast.unparse(field.target) in given:
-                continue
-            for keyword in getattr(field.value, "keywords", ()):
-                if keyword.arg in ("default_factory", "factory"):
-                    for mistake in self._mistakes_of_factory(module, keyword.value):
-                        yield mistake, (module, field)
 
     def _mistakes_of_factory(self, module: SourceModule, factory: ast.AST) -> Iterator[Mistake]:
         for meaning in self._reached.meanings(module, factory):

@@ -119,7 +119,7 @@ class Flow:
 
         Returns None unless that object is surely the program's own, and no part of the data.
         """
-        root = _root_of(target)
+        root = root_of(target)
         if self._is_global(module, root):
             targets = self._names.resolve(module, root)
             variables = [one for one in targets if isinstance(one, Variable)]
@@ -156,9 +156,9 @@ class Flow:
         """Whether a statement is output, or counts something in a global object."""
         match statement:
             case ast.Expr(ast.Call(ast.Attribute(target))) | ast.AugAssign(target):
-                found = self._names.resolve(module, _root_of(target))
+                found = self._names.resolve(module, root_of(target))
                 if any(isinstance(one, Variable) for one in found):
-                    return self._is_global(module, _root_of(target)) or self._is_output(
+                    return self._is_global(module, root_of(target)) or self._is_output(
                         module, statement
                     )
         return self._is_output(module, statement)
@@ -228,7 +228,7 @@ def _optional_parameters(function: ast.AST) -> set[str]:
     return {one.arg for one in positional + declared.kwonlyargs}
 
 
-def _root_of(node: ast.AST) -> ast.AST:
+def root_of(node: ast.AST) -> ast.AST:
     """The name with which an expression such as `a.b(c)[d]` begins."""
     while isinstance(node, (ast.Attribute, ast.Subscript, ast.Call)):
         node = node.func if isinstance(node, ast.Call) else node.value
@@ -240,4 +240,4 @@ def _is_read(node: ast.AST) -> bool:
 
 
 def _is_on_node(call: ast.Call) -> bool:
-    return isinstance(call.func, ast.Attribute) and getattr(_root_of(call), "id", "") == "node"
+    return isinstance(call.func, ast.Attribute) and getattr(root_of(call), "id", "") == "node"

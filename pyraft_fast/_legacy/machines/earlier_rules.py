@@ -1,4 +1,4 @@
-"""The steps of `MachineRules` below level 10, and the choice of the rules for a level."""
+"""The steps of `MachineRules` below level 12, and the choice of the rules for a level."""
 
 from collections.abc import Iterable
 from decimal import Decimal
@@ -6,10 +6,11 @@ from enum import Enum
 from functools import cache
 from typing import Any, Final
 
+from pyraft_fast._legacy.machines.expiry import keeps_expiry
 from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lacks_varying
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast._legacy.machines.level9_codecs import level9_type
-from pyraft_fast._store.rules import EXACT_CLASSES, OWN_CODECS, STATED_EXPIRY
+from pyraft_fast._store.rules import EXACT_CLASSES, OWN_CODECS, REFUSED_MISTAKES, STATED_EXPIRY
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
@@ -21,19 +22,28 @@ TEXTS: Final = (str, bytes, tuple)
 @cache
 def rules_of(level: int) -> MachineRules:
     """The rules of a level, which all nodes of a process share."""
+    if level >= REFUSED_MISTAKES:
+        return MachineRules(level)
     if level >= OWN_CODECS:
-        return MachineRules(level) if level >= EXACT_CLASSES else Level9Rules(level)
+        return Level11Rules(level) if level >= EXACT_CLASSES else Level9Rules(level)
     return Level8Rules(level) if level >= STATED_EXPIRY else EarlierRules(level)
 
 
-class Level9Rules(MachineRules):
+class Level11Rules(MachineRules):
+    """Guesses what an assignment means for a deadline, as release 0.11 does."""
+
+    def overrule_expiry(self, table: StoredDict, name: str, value: object) -> bool | None:
+        return None if table.transaction.refuses_mistakes() else keeps_expiry(table, name, value)
+
+
+class Level9Rules(Level11Rules):
     """Stores values as release 0.9 does."""
 
     def writer_of(self, form: ValueType) -> ValueType:
         return level9_type(form)
 
 
-class Level8Rules(MachineRules):
+class Level8Rules(Level11Rules):
     """Stores values, and notices changes to them, as release 0.8 does."""
 
     def writer_of(self, form: ValueType) -> ValueType:
@@ -58,7 +68,7 @@ class EarlierRules(Level8Rules):
     def overrule_expiry(self, table: StoredDict, name: str, value: object) -> bool | None:
         """A write that every node runs keeps it if the value looks like the result of `+=`."""
         if not table.transaction.is_replicated_write():
-            return None
+            return super().overrule_expiry(table, name, value)
         was_in_loop = table.has_read_items and self.counts_as_read(table, value, is_get=False)
         if not (name in table.read_names or was_in_loop):
             return False

@@ -90,7 +90,7 @@ class Tree(Machine, name="zookeeper", version=1):
         self._held(id, epoch)
         del self.sessions[id]
         editor = self._editor(id, [])
-        for path in self.by_owner.keys(id, id):
+        for path in self.by_owner.keys(low=id, high=id):
             editor.remove(path)
         return self._commit(editor)
 
@@ -174,7 +174,7 @@ class Tree(Machine, name="zookeeper", version=1):
         now_ms = self._now_ms()
         zxid = max(self.zxid + 1, now_ms * 1000)
         return Editor(
-            self.znodes, zxid, now_ms, id, identities, lambda: self.by_owner.count(id, id)
+            self.znodes, zxid, now_ms, id, identities, lambda: self.by_owner.count(low=id, high=id)
         )
 
     def _commit(self, editor: Editor) -> int:

@@ -23,6 +23,7 @@ from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.machine_plan import MachinePlan
 from pyraft_fast._tools.replay.progress import Progress, counted, ignored
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
@@ -93,12 +94,18 @@ def machine_forecast(
     changes += [line for plan in rehearsal.plans for line in plan.lines()]
     verdicts = [verdict for plan in rehearsal.plans for verdict in plan.verdicts]
     warnings = [*reasons_in(verdicts, Severity.NOTE), *rehearsal.warnings]
+    # No node would start with these mistakes.
+    mistakes = refusal_of_machines(lineage.newest.shape.kind for lineage in machines.in_order())
     return {
         "plan": [plan.as_data() for plan in rehearsal.plans],
         "changes": changes,
         "costs": [*(cost for plan in rehearsal.plans for cost in plan.costs), *rehearsal.costs],
         "warnings": [*dict.fromkeys(warnings)],
-        "refused": [*dict.fromkeys(rehearsal.failures), *machines.misfit_timers()],
+        "refused": [
+            *dict.fromkeys(rehearsal.failures),
+            *machines.misfit_timers(),
+            *mistakes.splitlines(),
+        ],
     }
 
 

@@ -19,7 +19,7 @@ The modules, in the order in which to read them:
       compatibility        the versions whose callers a command serves
       field_migrations     the converters
       type_hints           reads the annotations for those
-      mistakes             refuses or warns about code that would lose data
+      mistakes             finds code that would lose data
     timers               writes that a machine schedules for later. They are implemented by:
       timer_table          stores and runs them
       timer_calls          their arguments

@@ -337,8 +337,8 @@ class Machine:
             self.__assign_table(name, value)
         elif hasattr(type(self), name):
             # A write stores this if it is a field without an annotation, such as `count = 0`. It
-            # may set no other public attribute, which would change on only one node. A private one,
-            # or one that a read sets, lasts until the command ends. Properties work as usual.
+            # may set no other attribute, which would change on only one node. A private one that a
+            # read sets lasts until the command ends. Properties work as usual.
             self.__assign_attribute(name, value)
         else:
             raise AttributeError(

@@ -4,57 +4,40 @@ A list without an annotation, for example, works on one node, but no other node 
 """
 
 import inspect
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, MutableMapping, MutableSequence, MutableSet
 from contextlib import suppress
 from types import CoroutineType, FunctionType
-from typing import Any
+from typing import Any, Final
 
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Machine
 from pyraft_fast.machines._values.models import is_record
 from pyraft_fast.machines._values.record_classes import is_frozen
 
-logger = get_logger(__name__)
+CONTAINERS: Final = (MutableSequence, MutableMapping, MutableSet)
 
 
-def check_unannotated(machine_class: type[Machine], annotated_names: set[str]) -> None:
-    """Report class attributes that look like state and would differ from node to node.
-
-    A list, dict, set or bytearray raises ConfigError. A deque or a mutable record only gets a
-    warning, as does a command that another decorator hides. So does any inherited attribute, since
-    released programs with such a base class must keep starting.
-    """
-    class_name = machine_class.__name__
+def attribute_mistakes(machine_class: type[Machine], annotated_names: set[str]) -> Iterator[str]:
+    """Describe the mutable attributes without an annotation, and the hidden commands."""
     attributes: dict[str, Any] = {}
     for base in reversed(machine_class.__mro__):
         if base not in Machine.__mro__:
             attributes.update(vars(base))
 
     for name, value in attributes.items():
-        is_container = isinstance(value, list | dict | set | bytearray)
-        is_exempt = name in annotated_names or name.startswith("__")
-        if not is_exempt and is_container and name in vars(machine_class):
-            raise ConfigError(
-                f"{class_name}.{name} would not be replicated; to make it part of the state, "
-                f"annotate it, as in {name}: {type(value).__name__}[...]; a constant needs ClassVar"
-            )
-        cls = type(value)
-        is_mutable = is_container or cls is deque or (is_record(cls) and not is_frozen(cls))
-        if not is_exempt and is_mutable:
-            logger.warning(
-                "changes to %s.%s would be lost: annotate it with its type to make it part of the "
-                "state, or with ClassVar if it is a constant",
-                class_name,
-                name,
+        where, cls = f"{machine_class.__name__}.{name}", type(value)
+        is_container = issubclass(cls, CONTAINERS)
+        is_mutable = is_container or (is_record(cls) and not is_frozen(cls))
+        if is_mutable and name not in annotated_names and not name.startswith("__"):
+            yield (
+                f"{where} would not be replicated; to make it part of the state, annotate it, as "
+                f"in {name}: {cls.__name__}{'[...]' * is_container}; a constant or a cache needs "
+                "ClassVar"
             )
         if _wraps_command(name, value):
-            logger.warning(
-                "%s.%s is no command, because another decorator is above @write or @read; move it "
-                "below",
-                class_name,
-                name,
+            yield (
+                f"{where} is no command, because another decorator is above @write or @read; move "
+                "it below"
             )
 
 
@@ -97,8 +80,8 @@ def explain_missing_timers(error: BaseException) -> None:
         )
 
 
-def warn_of_missing_version(machine_class: type[Machine]) -> None:
-    """Warn if a subclass of a versioned machine states no version, since none is inherited."""
+def version_mistakes(machine_class: type[Machine]) -> Iterator[str]:
+    """Describe a versioned machine's subclass that states no version, since none is inherited."""
     if machine_class.machine_version:
         return
     # Such a subclass counts as version 1, so only a parent with a higher version is a problem.
@@ -108,9 +91,9 @@ def warn_of_missing_version(machine_class: type[Machine]) -> None:
             attributes.get("machine_name") == machine_class.machine_name
             and attributes["machine_version"] > 1
         ):
-            logger.warning(
-                "%s states no version, so it takes the data of version 1 without the migration of "
-                "%s; repeat version= and earlier=",
-                machine_class.__name__,
-                parent.__name__,
+            yield (
+                f"{machine_class.__name__} states no version, so it would take the data of version "
+                f"1 without the migration of {parent.__name__}; repeat version= and earlier=, or "
+                "write version=1 if this class has stored data already"
             )
+            return

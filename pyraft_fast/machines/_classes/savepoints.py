@@ -69,9 +69,14 @@ class Savepoint:
             # The item's decoded value, pending change and expiry. GONE stands for an absent entry.
             for items in (view.held, view.changes, view.deadlines):
                 self._undo_actions.append(partial(_put_back, items, name, items.get(name, GONE)))
-            # Whether the command has assigned the item, removed it, or read it while the table had
-            # deadlines. Assigning a number to an item in `read_names` keeps its deadline.
-            for names in (view.assigned_names, view.removed, view.read_names):
+            # Whether the command has assigned the item, removed it, left its deadline open, or
+            # read it while the table had deadlines.
+            for names in (
+                view.assigned_names,
+                view.removed,
+                view.unstated_expiries,
+                view.read_names,
+            ):
                 self._undo_actions.append(
                     partial(names.add if name in names else names.discard, name)
                 )

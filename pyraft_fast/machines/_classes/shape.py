@@ -19,9 +19,9 @@ from pyraft_fast.machines._classes.field_migrations import FieldMigration, field
 from pyraft_fast.machines._classes.machine import Machine, check_class, check_names
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.mistakes import (
+    attribute_mistakes,
     check_synchronous,
-    check_unannotated,
-    warn_of_missing_version,
+    version_mistakes,
 )
 from pyraft_fast.machines._classes.state_fields import StateFields
 from pyraft_fast.machines._classes.timer_table import TimerTable
@@ -64,6 +64,9 @@ class Shape(NamedTuple):
     # The stored names of the whole fields that a migration deletes. Dropped fields of records are
     # in their form's `traits.dropped` instead.
     drops: list[str]
+
+    # The reasons for which no node may serve the class. Tools can still read its data.
+    mistakes: list[str]
 
     def attribute(self, field: str) -> str:
         """A field's name in the class."""
@@ -156,7 +159,6 @@ def _inspect(machine_class: type[Machine]) -> Shape:
     all_hints = hints_of(machine_class, class_name)
     hints = {name: hint for name, hint in all_hints.items() if name not in base_hints}
     check_names(machine_class, hints)
-    warn_of_missing_version(machine_class)
     check_synchronous(machine_class.migrate, f"{class_name}.migrate")
 
     state = StateFields(machine_class)
@@ -165,7 +167,10 @@ def _inspect(machine_class: type[Machine]) -> Shape:
         is_constant = get_origin(hint) is ClassVar or hint is ClassVar
         if not is_constant and name not in indexes:
             state.add(name, hint, annotated[name])
-    check_unannotated(machine_class, {*hints})
+    mistakes = [
+        *attribute_mistakes(machine_class, {*hints}),
+        *version_mistakes(machine_class),
+    ]
 
     methods = describe_commands(machine_class, _methods_of)
     timers = {}
@@ -176,7 +181,7 @@ def _inspect(machine_class: type[Machine]) -> Shape:
     # An index names its table by the attribute, and not by the stored name.
     tables = {state.renamed.get(name, name): forms for name, forms in state.tables.items()}
     for name, index in indexes.items():
-        index.check(f"{class_name}.{name}", tables)
+        mistakes += index.check(f"{class_name}.{name}", tables)
 
     # A record's dropped field is deleted by the record's form, and a whole field by the migration.
     drops = [path for path in machine_class.machine_drops if not state.drop_record_field(path)]
@@ -203,6 +208,7 @@ def _inspect(machine_class: type[Machine]) -> Shape:
         known_codes={},
         stated=state.renamed,
         drops=drops,
+        mistakes=mistakes + state.mistakes,
     )
 
 

@@ -12,13 +12,12 @@ import dataclasses
 import inspect
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from functools import partial
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
 
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Machine
 from pyraft_fast.machines._classes.timer_table import firing
@@ -38,8 +37,6 @@ from pyraft_fast.machines._values.rare_codecs import factory_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.value_type import ValueType
-
-logger = get_logger(__name__)
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NO_DEFAULT: Final = inspect.Parameter.empty  # a field has no default, not even None
@@ -65,6 +62,7 @@ class StateFields:
         self.single_values: dict[str, ValueType] = {}
         self.defaults: dict[str, Any] = {}  # encoded
         self.empties: set[str] = set()  # the collections that declare no default
+        self.mistakes: list[str] = []  # declarations that would have no effect
 
         if machine_class.machine_version:
             self.single_values[VERSION] = ValueType(int, machine_class.__name__)
@@ -106,6 +104,7 @@ class StateFields:
             keys, values = _table_forms(self._class, attribute, hint, annotated)
             self.tables[name] = keys, values
             self.table_classes[name] = _table_class(where, origin or hint, default, values)
+            self.mistakes += _ignored_declarations(where, annotated, origin or hint, default, keys)
         else:
             self.single_values[name] = field_form(self._class, attribute, hint, annotated, where)
             self.descriptors[attribute] = Field(name, default)
@@ -155,11 +154,9 @@ class StateFields:
         # A path that this type lacks is kept as given, since a converter's old type may have it.
         form.traits.dropped.update(valid_paths or [given])
         if spellings and not valid_paths:
-            logger.warning(
-                "%s drops nothing at %r; to drop that field at every depth, write %r",
-                self._class.__name__,
-                start + given,
-                start + min(spellings),
+            self.mistakes.append(
+                f"{self._class.__name__} drops nothing at {start + given!r}; to drop that field at "
+                f"every depth, write {start + min(spellings)!r}"
             )
 
 
@@ -169,10 +166,7 @@ def _table_forms(
     """Return the forms of a dict's keys and values."""
     where = f"{machine_class.__name__}.{attribute}"
     if get_origin(annotated) is Annotated:
-        annotated, *metadata = get_args(annotated)
-        # Items are stored one by one, so nothing checks a constraint like `MaxLen` on the dict.
-        if check_of(dict, metadata, is_argument=False):
-            logger.warning("%s: only constraints on its keys and values are checked", where)
+        annotated = get_args(annotated)[0]
 
     # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
     implied_value = int if Counter in (hint, get_origin(hint)) else Any
@@ -200,27 +194,40 @@ def _check_keys(keys: ValueType, where: str) -> None:
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
 
+
+def _ignored_declarations(
+    where: str, annotated: Any, origin: Any, default: Any, keys: ValueType
+) -> Iterator[str]:
+    """Describe the parts of a dict's declaration that a table cannot honour."""
+    # Items are stored one by one, so nothing checks a constraint like `MaxLen` on the dict.
+    metadata = [*get_args(annotated)[1:]] if get_origin(annotated) is Annotated else []
+    if metadata and check_of(dict, metadata, is_argument=False):
+        yield (
+            f"{where}: only constraints on its keys and values are checked; check the dict as a "
+            "whole in the writes that change it"
+        )
+
     # Keys are compared by their stored text, so a handwritten `__eq__` has no effect. A generated
     # one has a file name like "<string>", or no Python code at all.
     for cls in keys.classes:
         code = getattr(cls.__eq__, "__code__", None)
         is_generated = getattr(code, "co_filename", "<").startswith("<")
         if not is_generated:
-            logger.warning("%s compares keys by fields, and ignores %s.__eq__", where, cls.__name__)
+            yield (
+                f"{where} compares keys by their fields, and would ignore {cls.__name__}.__eq__; "
+                "remove that method, and give equal keys the same fields, as with .lower()"
+            )
+
+    if isinstance(default, dict) and type(default) not in (dict, origin):
+        given = type(default).__name__
+        advice = f"declare it as {given}[...]" if type(default) in DICTS else "leave it out"
+        yield f"{where} acts as its annotation says, and would ignore the {given}: {advice}"
 
 
 def _table_class(
     where: str, origin: Any, default: Any, values: ValueType
 ) -> Callable[..., StoredDict]:
     """Return the constructor of the view for a dict, as its annotation `origin` asks."""
-    if isinstance(default, dict) and type(default) not in (dict, origin):
-        given = type(default).__name__
-        is_offered = type(default) in DICTS
-        advice = f"declare it as {given}[...]" if is_offered else "leave it out"
-        logger.warning(
-            "%s acts as its annotation says, and ignores the %s: %s", where, given, advice
-        )
-
     if origin is not defaultdict:
         return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
     try:

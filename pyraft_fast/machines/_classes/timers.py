@@ -11,10 +11,6 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, NoReturn
 
-from pyraft_fast._output.loggers import get_logger
-
-logger = get_logger(__name__)
-
 
 @dataclass
 class Timer:
@@ -81,30 +77,15 @@ class Timers[M = Any](Mapping[Any, Timer]):
 class LaterCalls:
     """The proxy that `after` and `at` return. Calling one of its attributes sets the timer.
 
-    A bare `timers.after(5)` sets nothing, so we warn if the proxy is dropped without a call.
     `setter` takes a write's name, and returns the function that stores a timer for it. Our own
-    attributes have mangled names, so that they cannot hide a write.
+    attribute has a mangled name, so that it cannot hide a write.
     """
 
     def __init__(self, setter: Callable[[str], Callable[..., None]]) -> None:
         self.__setter = setter
-        self.__is_used = False
 
     def __getattr__(self, name: str) -> Callable[..., None]:
-        self.__is_used = True  # if the next line raises, no warning is needed
-        set_timer = self.__setter(name)
-        self.__is_used = False
-
-        def call(*args: Any, **kwargs: Any) -> None:
-            self.__is_used = True
-            set_timer(*args, **kwargs)
-
-        return call
+        return self.__setter(name)
 
     def __call__(self, *args: Any, **kwargs: Any) -> NoReturn:
-        self.__is_used = True
         raise TypeError("a timer's write is called by its name, as in timers.after(5).release(id)")
-
-    def __del__(self) -> None:
-        if not self.__is_used:
-            logger.warning("no timer was set: call its write, as in timers.after(5).release(id)")

@@ -12,7 +12,7 @@ cdef object PROGRAM, MISSING, loop_or_none, set_loop
 cdef class CommandRun:
     cdef public MachineTransaction transaction
     cdef public object machine
-    cdef list bindings, field_bindings
+    cdef list bindings, field_bindings, implicit_bindings
     cdef public str name
     cdef public object function
     cdef public list kinds
@@ -35,13 +35,15 @@ cdef class CommandRun:
 
     cdef bint check_version(self, name) except -1
     cdef argument(self, words, Py_ssize_t at)
-    @cython.locals(context=CallContext)
+    @cython.locals(context=CallContext, binding=list)
     cdef call(self, words)
     @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cpdef _call(self, words)
     cpdef write(self, node, words)
     cdef _packed_answer(self, value)
     cdef _check_bindings(self, list bindings)
+    @cython.locals(binding=list)
+    cdef _check_implicit_bindings(self)
     cpdef dry_run(self, words)
     cpdef read(self, words)
     cdef _hand_over(self, ValueType form, list holder)

@@ -4,8 +4,8 @@ A `CommandRun` parses the arguments, calls the method, encodes the answer, and o
 changes. An exception at any earlier point leaves the state untouched.
 
 A method should behave alike in whichever thread it runs. So it gets fresh context variables and
-decimal settings, and does not see the thread's event loop. `_grant_loop` explains the one
-exception.
+decimal settings, and does not see the thread's event loop. `_grant_loop` explains the
+exception for earlier levels.
 
 A write, a read and a dry run all take the same steps inside their transaction: `check_version`,
 `call`, and `answer`, which turns the method's result into plain data.
@@ -20,7 +20,6 @@ from pyraft_fast._commands.pins import is_typed
 from pyraft_fast._commands.running_loop import set_loop
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.asyncio_internals import loop_or_none
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.copies import Unshared, copied
@@ -30,14 +29,17 @@ from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.mistakes import explain_missing_timers
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.orm import close_broken_connections
-from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
+from pyraft_fast.machines._state.attributes import (
+    MISSING,
+    bindings_of,
+    implicit_bindings_of,
+    refuse_rebound,
+)
 from pyraft_fast.machines._state.fields import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._tracing import enter_trace
-
-logger = get_logger(__name__)
 
 # Parses an argument, given its word and whether a Python caller has sent it.
 ArgumentReader: TypeAlias = Callable[[Any, bool], object]
@@ -89,6 +91,7 @@ class CommandRun:
             for owner, namespace, attribute, value in self.bindings
             if type(value) is Field
         ]
+        self.implicit_bindings = implicit_bindings_of(machine)
 
         self.name = name
         self.function = function
@@ -170,7 +173,10 @@ class CommandRun:
         # `loop` is the event loop that this thread sees now, and `method_loop` is the one that the
         # method is to see. `running_loop.with_loop` would do the same, but more slowly.
         loop = loop_or_none()
-        method_loop = loop if self._needs_loop and self._is_in_entry() else None
+        method_loop = loop if self._needs_loop and self._may_get_loop() else None
+        if self.transaction.is_write:
+            for binding in self.implicit_bindings:
+                binding[3] = binding[1].get(binding[2], MISSING)
         context = self.transaction.take_context()
         try:
             if method_loop is not loop:
@@ -185,16 +191,18 @@ class CommandRun:
                 explain_missing_timers(error)
                 with suppress(CommandError):
                     self._check_bindings(self.bindings)
+                with suppress(CommandError):
+                    self._check_implicit_bindings()
             raise
         finally:
             self.transaction.put_context_back(context)
             if method_loop is not loop:
                 set_loop(loop)
 
-        # A computed write and a dry run check the bindings later, after `settle`. A write that
-        # every node runs is not checked if it returns.
+        # A computed write and a dry run check the bindings later, after `settle`.
         if not self.transaction.is_write:
             self._check_bindings(self.field_bindings)
+        self._check_implicit_bindings()
 
         # The method may have caught the exception that was to make it wait or try again. The
         # transaction's `uncatchable` and `enforces_waits` explain when we raise it again.
@@ -241,7 +249,7 @@ class CommandRun:
                 value = self._packed_answer(value) or self.answer(value)
 
             has_changes = transaction.settle()  # encodes the fetched values, to find changes
-            if transaction.captured is not None:
+            if transaction.captured is not None or transaction.rules.refuses_mistakes:
                 self._check_bindings(self.bindings)
             # A tentative write that has met unknown fields will be run again by a newer node.
             if has_changes and not (self.is_tentative and transaction.has_unknown):
@@ -271,13 +279,21 @@ class CommandRun:
     def _check_bindings(self, bindings: list[Any]) -> None:
         """Undo a `cls.orders = []` or `vars(self).update(saved)`, and raise CommandError.
 
-        If one of `bindings` has changed, we restore all those of the machine. A class attribute
-        without an annotation may be meant as a local counter, so it only gets a warning.
+        If one of `bindings` has changed, we restore all those of the machine.
         """
         for _, namespace, name, value in bindings:
             if (namespace[name] if name in namespace else MISSING) is not value:  # faster
                 refuse_rebound(self.bindings, self.name)
                 break
+
+    def _check_implicit_bindings(self) -> None:
+        """Undo a `Shop.issued += 1` for a field without an annotation, and raise CommandError."""
+        if not self.transaction.is_write:
+            return
+        for binding in self.implicit_bindings:
+            is_changed = binding[1].get(binding[2], MISSING) is not binding[3]
+            if is_changed and self.transaction.refuses_mistakes():
+                refuse_rebound(self.implicit_bindings, self.name)
 
     def dry_run(self, words: Words) -> Any:
         """Try a write and discard its changes. Return its answer, or NotImplemented if it had any.
@@ -341,24 +357,21 @@ class CommandRun:
 
         Returns whether to run the command again, which is safe since it has committed nothing.
 
-        This applies only inside a log entry, as when a handler calls the method. Logs have entries
-        that succeeded this way, and they must keep their meaning (law 11).
+        This applies only inside a log entry of an earlier level, as when a handler calls it.
+        Logs have entries that succeeded this way, and they must keep their meaning (law 11).
         """
         if self._needs_loop or error.args != ("no running event loop",):
             return False
-        if not self._is_in_entry() or loop_or_none() is None:
+        if not self._may_get_loop() or loop_or_none() is None:
             return False
         self._needs_loop = True
-        logger.warning(
-            "%s uses the node's event loop, which it has only when a handler calls it; start that "
-            "work in the caller, or in a leader task",
-            self.name,
-        )
         return True
 
-    def _is_in_entry(self) -> bool:
-        """Whether this thread is applying a log entry."""
-        return self.transaction.tracker.is_applying and not self.transaction.in_direct_read()
+    def _may_get_loop(self) -> bool:
+        """Whether this thread is applying a log entry whose level lets a method see the loop."""
+        transaction = self.transaction
+        is_in_entry = transaction.tracker.is_applying and not transaction.in_direct_read()
+        return is_in_entry and not transaction.rules.refuses_mistakes
 
     def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
         """Give a caller in this process an answer's own objects, or a copy if they are shared.

@@ -1,7 +1,7 @@
 """Connects a declared `Index` to one node's table, and catches queries that would mislead.
 
 `by_owner["ann"]` makes a new `Index` object for each subscript. They all share one `IndexBinding`,
-which has the entries, and remembers the warnings that it has logged.
+which has the entries.
 """
 
 from collections.abc import Iterator
@@ -9,13 +9,10 @@ from itertools import pairwise
 from typing import Any
 
 from pyraft_fast._native._index import name_in
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._indexes.entries import Entries, Layout, count_equal, fields_of_bound
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._indexes.layers import TOP
 from pyraft_fast.machines._state.tables import StoredDict
-
-logger = get_logger(__name__)
 
 
 class IndexBinding:
@@ -40,7 +37,6 @@ class IndexBinding:
         # the query can explain the problem.
         self.field_count = len(self.entries.layout.queried) or 1
         self.has_text_order = self.entries.layout.has_text_order
-        self._warnings: set[tuple[str, str]] = set()  # the (command, text) pairs that were logged
 
     @property
     def has_old_query_rules(self) -> bool:
@@ -61,25 +57,28 @@ class IndexBinding:
             return 1
         return self.field_count
 
-    def _warn(self, text: str) -> None:
-        command = self.indexer.table.transaction.command
-        if (command, text) not in self._warnings:
-            self._warnings.add((command, text))
-            logger.warning("%s %s", command, text)
+    def refuses_mistakes(self) -> bool:
+        """Whether the running command's level lets it fail for a likely mistake."""
+        return bool(self.indexer.table.transaction.refuses_mistakes())
 
-    def warn_lone_bound(self, method: str) -> None:
-        """Log, once for each command's name, that a query with one positional value is a range."""
-        name = self.entries.name
-        self._warn(
-            f"calls {name}.{method}(value), which also selects all greater values. For that value "
-            f"alone, write {name}[value].{method}(); for the range, {name}.{method}(low=value)"
-        )
+    def unnamed_bounds(self, given: tuple[Any, ...], high: Any) -> tuple[Any, Any]:
+        """Raise TypeError for `by_author.keys(7)`, which reads like a lookup.
+
+        In a log entry of an earlier level it means "from 7 on", so there we return both bounds.
+        """
+        if self.refuses_mistakes() or len(given) > 2:
+            name = self.entries.name
+            raise TypeError(
+                f"a query of {name} takes no positional value. To select by a value, write "
+                f"{name}[value].values(); for a range, {name}.values(low=first, high=last)"
+            )
+        return given[0], given[1] if len(given) == 2 else high
 
     def check_range(self, low: Any, high: Any, selected_fields: int) -> None:
         """Raise TypeError for a range of numbers or addresses that are sorted by their text.
 
-        For other such types, like paths, the order of the text may be just what is meant. They get
-        a warning, unless the bound is itself text.
+        For other such types, like paths, the order of the text may be just what is meant. The
+        query says so by a bound that is itself text.
         """
         # The order does not matter for fields that the subscript or two equal bounds fix.
         equal_fields = count_equal(low, high)
@@ -95,8 +94,8 @@ class IndexBinding:
                 )
                 if column.misorders(value) and not self.has_old_query_rules:
                     raise TypeError(f"this range would miss items, because {problem}")
-                if not isinstance(value, str):
-                    self._warn(f"asks for a range, but {problem}")
+                if not isinstance(value, str) and self.refuses_mistakes():
+                    raise TypeError(f"{problem}. If you mean that order, pass the bound as a str")
 
     def duplicates(self) -> Iterator[tuple[Any, Any]]:
         """Yield the keys of neighbouring items with equal fields. Call it inside a command.

@@ -5,6 +5,7 @@ codecs, so a field that is missing or has no order is refused before any data ex
 the path, a codec's `infos` are msgspec's descriptions of the types that it allows.
 """
 
+from collections import deque
 from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
@@ -14,7 +15,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect as type_info
 
-from pyraft_fast._native._index import comparable
+from pyraft_fast._native._index import comparable, follow
 from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
@@ -34,6 +35,8 @@ EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((type_info.BytesType, type_info.ByteArrayType), b""),
     type_info.DateType: date.min, type_info.TimeType: time.min,
 }  # fmt: skip
+# The names of the kinds for messages, unless msgspec's name in lower case will do.
+TITLES: Final = {int: "number", type_info.DecimalType: "Decimal", type_info.UUIDType: "UUID"}
 
 
 class Column:
@@ -65,11 +68,9 @@ class Column:
         self._opaque = next((leaf for leaf, _ in leaves if isinstance(leaf, PseudoScalar)), None)
         is_number = self._opaque is not None and _is_integer(self._opaque)
         self.is_sorted_as_text = self._opaque is not None and not is_number
-        if self._opaque is not None and _is_time(self._opaque):
-            self._opaque.place.warn_once(
-                "an index sorts this class of times as text, which is not the order of their "
-                "instants. Declare datetime itself, or index a property that returns .timestamp()"
-            )
+        # The text of a time does not sort as its instant does, so the node refuses such an index.
+        self.is_time_as_text = self._opaque is not None and _is_time(self._opaque)
+        self.kind_title = TITLES.get(kind, kind.__name__.removesuffix("Type").lower())
 
         # Whether an item in which this field is unreadable can be ignored by a query for one value.
         # That holds for an enum, a literal or a str: a newer enum member equals none that we can
@@ -104,6 +105,16 @@ class Column:
                     self.has_property = True
                 if inner is not None:
                     yield from self._leaves(inner, at + 1, list_depth)
+
+    def values_in(self, part: Any, at: int = 0) -> Iterator[Any]:
+        """Yield this field's values in an item's indexed part, with `...` for a failed property."""
+        if type(part) in (list, tuple, set, frozenset, deque):
+            for element in part:
+                yield from self.values_in(element, at)
+        elif at == len(self.path) or part is None or part is ...:
+            yield part
+        else:
+            yield from self.values_in(follow(part, self.path[at : at + 1]), at + 1)
 
     def misorders(self, bound: object) -> bool:
         """Whether the field is sorted as text, although it or `bound` is a number or an address."""

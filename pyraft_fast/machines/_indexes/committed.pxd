@@ -15,7 +15,6 @@ cdef class CommittedIndexes(DerivedView):
     cdef public dict _indexed
     cdef dict _saved_parts
     cdef set _incomplete
-    cdef bint _has_warned
     cdef list _layers
 
     @cython.locals(indexed=dict, table=StoredDict, layer=Layer)

@@ -12,14 +12,11 @@ from typing import Any, Final
 
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._index import SortedEntries, entry_end, integers_order, key_order
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._indexes.entries import Entries
 from pyraft_fast.machines._indexes.field_reader import FieldReader
 from pyraft_fast.machines._indexes.layers import Layer
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import DerivedView
-
-logger = get_logger(__name__)
 
 SAMPLE_STRIDE: Final = 64  # a build begins with every 64th item
 
@@ -45,7 +42,6 @@ class CommittedIndexes(DerivedView):
         # The items that lack a generated default, and so are sorted by a value that this node has
         # made up. Until the leader has stored it, queries outside the pipeline can get TryAgain.
         self._incomplete: set[str] = set()
-        self._has_warned = False
 
         # The subclass sets these for queries, and we invalidate them.
         self.is_ready = False  # the build is done, and no item is unreadable or incomplete
@@ -62,6 +58,7 @@ class CommittedIndexes(DerivedView):
         for index in self.indexes:
             index.sorted = SortedEntries()
             index.gaps = {}
+            index.failures = {}
             index.in_flight = None
         self.is_ready = False
         self._layers = []
@@ -144,6 +141,7 @@ class CommittedIndexes(DerivedView):
             self._incomplete.discard(name)
             for index in self.indexes:
                 index.gaps.pop(name, None)
+                index.failures.pop(name, None)
             del self._indexed[name]
 
         if new is not None:
@@ -159,8 +157,8 @@ class CommittedIndexes(DerivedView):
             # decoding has failed, so that the part comes from a fallback.
             if reader.notes.lacks_generated or reader.has_property or reader.has_retried:
                 self._saved_parts[name] = after
-            if reader.property_errors and not self._has_warned:
-                self._warn_failed_property(name)
+            if reader.property_errors and not reader.is_unreadable:
+                self._note_failures(name, after)
 
         end = self.end_of(name)
         for index in self.indexes:
@@ -175,14 +173,11 @@ class CommittedIndexes(DerivedView):
                 index.gaps[name] = gap
                 self.is_ready = False
 
-    def _warn_failed_property(self, name: str) -> None:
-        self._has_warned = True
-        logger.warning(
-            "an index leaves out %s[%.100r], and any other item like it: %s",
-            self.table.store_name,
-            name,
-            self.reader.property_errors[0],
-        )
+    def _note_failures(self, name: str, part: Any) -> None:
+        for index in self.indexes:
+            prefix = index.layout.failure_of(part)
+            if prefix is not None:
+                index.failures[name] = prefix
 
     # From an item to its entries
 

@@ -118,13 +118,24 @@ class Layout:
         if not unknown:
             return None
 
-        # The known prefix ends at the first unreadable field, or at a list, which has many values.
+        keys = self._keys_before(unknown[0], part)
+        return Gap(b"".join(keys), len(keys), self.columns[len(keys)].unreadable_is_unequal)
+
+    def failure_of(self, part: Any) -> bytes | None:
+        """The known prefix of an item for which a property of this index has failed, or None."""
+        for column in self.columns:
+            if column.has_property and any(value is ... for value in column.values_in(part)):
+                return b"".join(self._keys_before(column, part))
+        return None
+
+    def _keys_before(self, unknown: Column, part: Any) -> list[bytes]:
+        """The sort keys of the fields before `unknown`, or before a list, which has many values."""
         keys = []
         for column in self.columns:
-            if column is unknown[0] or column.list_depth is not None:
+            if column is unknown or column.list_depth is not None:
                 break
             keys.append(sort_key(column.comparable(follow(part, column.path))))
-        return Gap(b"".join(keys), len(keys), self.columns[len(keys)].unreadable_is_unequal)
+        return keys
 
     def cursor_prefix(self, fields: list[Any]) -> bytes:
         """The sort keys of a cursor's fields. Raises ValueError or TypeError."""
@@ -180,6 +191,8 @@ class Entries:
         self.is_unique = is_unique
         self.sorted = SortedEntries()
         self.gaps: dict[str, Gap] = {}  # by name: the unreadable items that it lacks
+        # By name: the items that it lacks because a property has failed, with their known prefix.
+        self.failures: dict[str, bytes] = {}
         self.bit = 0  # stands for it in a `FieldWatch`
         self.in_flight: Layer | None = None  # the changes in flight, as of a write's last query
 

@@ -6,8 +6,7 @@ copy that is bound to that node's table. Its methods each build one `Query`, whi
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import wraps
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Never
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.binding import IndexBinding
@@ -27,20 +26,6 @@ class Page[V]:
     next: str | None
 
 
-def _warning_of_lone_bound[**P, R](query: Callable[P, R]) -> Callable[P, R]:
-    """Warn about `by_author.keys(7)`, which reads like a lookup and means "from 7 on"."""
-
-    @wraps(query)
-    def checked(*args: P.args, **kwargs: P.kwargs) -> R:
-        # The two arguments are `self` and `low`.
-        if len(args) == 2 and args[1] is not None and "high" not in kwargs:
-            index: Any = args[0]
-            index._binding.warn_lone_bound(query.__name__)
-        return query(*args, **kwargs)
-
-    return checked
-
-
 class Index[V]:
     """The items of a table in the order of some of their fields.
 
@@ -50,15 +35,15 @@ class Index[V]:
     set, an item appears once for each of its elements.
 
     A subscript selects the items whose first fields equal it, and is an index over the other
-    fields: `by_state["acme", State.OPEN].count()`. Only a subscript finds items with a None.
+    fields: `by_state["acme", State.OPEN].count()`. None sorts before all other values.
 
-    `low=` and `high=` select a range. They are inclusive, and None means no bound. With several
-    fields, a bound is a value of the first field or a tuple for the first few. Equal items are in
-    the order of their keys.
+    `low=` and `high=` select a range. They are inclusive, and None means no bound. An item whose
+    field is None lies in no range of that field. With several fields, a bound is a value of the
+    first field or a tuple for the first few. Equal items are in the order of their keys.
 
-    To index only some items, let a property return None for the others. If a property raises in a
-    write, that write is undone. If it raises for a stored item, the node logs that and leaves the
-    item out. Items with NaN are never found.
+    To index only some items, let a property return a list, which is empty for the others. If a
+    property raises in a write, that write is undone. If it raises for a stored item, so do the
+    queries that could find the item. Items with NaN are never found.
 
     With `unique`, a write that leaves two items with the same fields raises `Duplicate`. Any number
     of items may have None. The check runs when the write returns, so the write can swap two values,
@@ -135,54 +120,57 @@ class Index[V]:
                 )
             super().__setattr__(name, value)
 
+    @property
+    def __raft_advice__(self) -> str:
+        """The end of the error for a command that returns or stores the index itself."""
+        if "_binding" not in vars(self) or not self._binding.refuses_mistakes():
+            return ""
+        return ", since it is only a query: call its .values(), .keys() or .page()"
+
     def __bool__(self) -> bool:
         """Whether a subscript has selected any item. An index without one is always true."""
         return not self._subscript or bool(self.keys(limit=1))
 
-    @_warning_of_lone_bound
     def values(
         self,
+        *unnamed: Never,
         low: Any = None,
         high: Any = None,
-        *,
         limit: int | None = None,
         offset: int = 0,
         reverse: bool = False,
     ) -> list[V]:
         """The values from `low` to `high`, after the first `offset`. A write may change them."""
-        return self._query(low, high).values(reverse, limit, offset)
+        return self._query(low, high, unnamed).values(reverse, limit, offset)
 
-    @_warning_of_lone_bound
     def keys(
         self,
+        *unnamed: Never,
         low: Any = None,
         high: Any = None,
-        *,
         limit: int | None = None,
         offset: int = 0,
         reverse: bool = False,
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        return self._query(low, high).keys(reverse, limit, offset)
+        return self._query(low, high, unnamed).keys(reverse, limit, offset)
 
-    @_warning_of_lone_bound
     def items(
         self,
+        *unnamed: Never,
         low: Any = None,
         high: Any = None,
-        *,
         limit: int | None = None,
         offset: int = 0,
         reverse: bool = False,
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
-        query = self._query(low, high)
+        query = self._query(low, high, unnamed)
         return [*map(query.item, query.names(reverse, limit, offset))]
 
-    @_warning_of_lone_bound
-    def count(self, low: Any = None, high: Any = None) -> int:
+    def count(self, *unnamed: Never, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return self._query(low, high).count()
+        return self._query(low, high, unnamed).count()
 
     def get(self, value: Any = ...) -> V | None:
         """The first item that has this value, or None. A subscript's `get` needs no value.
@@ -204,12 +192,11 @@ class Index[V]:
         matches: list[V] = self._query(bound, bound).values(False, 1, 0)
         return matches[0] if matches else None
 
-    @_warning_of_lone_bound
     def page(
         self,
+        *unnamed: Never,
         low: Any = None,
         high: Any = None,
-        *,
         after: str | None = None,
         limit: int = 100,
         reverse: bool = False,
@@ -224,43 +211,53 @@ class Index[V]:
         The cursor reveals the key and the indexed fields of the last item that was returned, and
         nothing of those that `where` has rejected. An invalid cursor raises `InvalidCursor`.
         """
-        query = self._query(low, high)
+        query = self._query(low, high, unnamed)
         return Page(*query.page(query.fetch, after, limit, reverse, where))
 
-    @_warning_of_lone_bound
     def page_items(
         self,
+        *unnamed: Never,
         low: Any = None,
         high: Any = None,
-        *,
         after: str | None = None,
         limit: int = 100,
         reverse: bool = False,
         where: Where[V] = None,
     ) -> Page[tuple[Any, V]]:
         """Like `page`, with pairs of key and value."""
-        query = self._query(low, high)
+        query = self._query(low, high, unnamed)
         return Page(*query.page(query.item, after, limit, reverse, where))
 
-    def _query(self, low: Any, high: Any) -> Query:
+    def _query(self, low: Any, high: Any, unnamed: tuple[Any, ...] = ()) -> Query:
         binding = self._binding
+        if unnamed:
+            low, high = binding.unnamed_bounds(unnamed, high)
         # Some types, such as IP addresses, are sorted by their text, in which 10 comes before 9.
-        # `check_range` refuses a range over such a field, or warns about it.
+        # `check_range` refuses a range over such a field.
         if binding.has_text_order:
             binding.check_range(low, high, len(self._subscript))
         return Query(binding.indexer, binding.entries, low, high, self._subscript)
 
-    def check(self, where: str, tables: Mapping[str, tuple[ValueType, ValueType]]) -> None:
-        """Raise ConfigError unless the table exists and the fields can always be compared."""
+    def check(self, where: str, tables: Mapping[str, tuple[ValueType, ValueType]]) -> list[str]:
+        """Raise ConfigError unless the table exists and the fields can always be compared.
+
+        Returns the mistakes for which a node does not start.
+        """
         if not all(isinstance(name, str) for name in (self.table, *self.fields)):
             raise ConfigError(f'{where}: an index takes names, as in Index("seats", "price")')
         if self.table not in tables:
             raise ConfigError(f"{where}: the machine has no dict called {self.table!r}")
         try:
             # Each table has the types of its keys and of its values. `Layout` checks the fields.
-            Layout(tables[self.table][1], self.fields)
+            layout = Layout(tables[self.table][1], self.fields)
         except TypeError as error:
             raise ConfigError(f"{where}: {error}") from None
+        return [
+            f"{where} would sort this class of times as text, which is not the order of their "
+            "instants. Declare datetime itself, or index a property that returns .timestamp()"
+            for column in layout.columns
+            if column.is_time_as_text
+        ]
 
     def over(self, table: StoredDict, name: str = "") -> Index[V]:
         """Return a copy of this declaration that is bound to one node's table."""

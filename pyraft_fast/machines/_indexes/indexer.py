@@ -3,7 +3,7 @@
 The base class has the entries of the committed items. A command needs three more things:
 
 - `with_in_flight` shows a write the changes of earlier writes that are not applied yet.
-- `prepare` and `check_gaps` raise TryAgain where this node could give a wrong result.
+- `prepare`, `check_gaps` and `check_failures` raise where this node could give a wrong result.
 - `check` refuses a write that breaks a unique index. The transaction calls it before it commits.
 """
 
@@ -79,6 +79,19 @@ class Indexer(CommittedIndexes):
             # range.
             if first < gap.prefix + TOP and gap.prefix < end:
                 self.table.fetch(name)  # raises, unless the command has replaced the item
+
+    def check_failures(self, index: Entries, first: bytes, end: bytes) -> None:
+        """Raise CommandError if an item whose property fails may lie between two entries."""
+        table = self.table
+        for name, prefix in index.failures.items():
+            if first < prefix + TOP and prefix < end and table.has(name):
+                # This command, or a write in flight, may have corrected the item.
+                part = self.reader.indexed_part_of_copy(table.fetch(name))
+                if index.layout.failure_of(part) is not None:
+                    raise CommandError(
+                        f"{index.name} would miss {table.store_name}[{name!r:.100}], for which "
+                        f"{self.reader.property_errors[0]}. Correct that item or the property"
+                    )
 
     def with_in_flight(self, index: Entries) -> EntrySet:
         """Return the entries of an index, with the changes in flight if the command sees those."""

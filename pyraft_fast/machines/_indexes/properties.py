@@ -5,7 +5,8 @@ the item alone, or the nodes' indexes would differ; we do not check that. A resu
 property's return type, except that None is always accepted.
 
 A failing property must not stop the log, so here it only leaves its item out of the index.
-`Indexer.check` refuses a write that would introduce such a failure.
+`Indexer.check` refuses a write that would introduce such a failure, and `Indexer.check_failures` a
+query that would miss the item.
 """
 
 from collections import deque

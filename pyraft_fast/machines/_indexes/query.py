@@ -13,6 +13,7 @@ The *subscript*, here "ann", fixes the first fields, and the *bounds* limit the 
 
 import sys
 from collections.abc import Callable
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
@@ -54,9 +55,9 @@ class Query:
         if not self._indexer.is_ready or table.transaction.scan_items_max:
             indexer.prepare(index)
 
-        # Items with a None among their fields are in the second sequence of entries. We search that
-        # only with a subscript, so that `by_owner["ann"]` also finds her items without a price.
-        self._includes_none = bool(subscript)
+        # Items with a None among their fields are in the second sequence of entries. Earlier levels
+        # search that only with a subscript.
+        self._includes_none = bool(subscript) or table.transaction.refuses_mistakes()
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
         self._assigned: dict[str, Any] | None = None  # by name, if another dict replaces the table
@@ -64,6 +65,8 @@ class Query:
             index.sorted if table.overlay is None else indexer.with_in_flight(index)
         )
         self._set_range(low, high, subscript)
+        if index.failures and table.transaction.refuses_mistakes():
+            indexer.check_failures(index, self._first, self._end)
         if index.gaps:
             # Raise TryAgain if an unreadable item may be in the range. The last argument counts the
             # leading fields for which the query allows only one value.
@@ -91,11 +94,7 @@ class Query:
         if first is None or last is None:
             # A write that ignores bad bounds accepts the wrong type only if there is no subscript,
             # and the index is empty apart from entries with a None.
-            if (
-                not self._ignores_bad_bounds()
-                or self._includes_none
-                or self._source.count(b"", TOP)
-            ):
+            if not self._ignores_bad_bounds() or subscript or self._source.count(b"", TOP):
                 fields = self._index.layout.sorted_by
                 raise TypeError(f"the bound of an index over {fields} has another type")
             first, last = first or b"", last or b""
@@ -128,7 +127,7 @@ class Query:
     def _prefix_of_bound(self, subscript: tuple[Any, ...], bound: Any) -> bytes | None:
         """The sort keys of a subscript, and of a bound for the next fields up to its first None.
 
-        Returns None if they have other types than the fields.
+        Raises TypeError if they have other types than the fields. Earlier levels get None then.
         """
         layout = self._index.layout
         columns = layout.queried
@@ -151,11 +150,44 @@ class Query:
                 raise CommandError("NaN cannot be a bound of an index")
             column = columns[at]
             is_sortable = type(value) in column.sortable_classes
-            key = sort_key(value if is_sortable else self._standard(column.comparable(value)))
+            if not is_sortable and isinstance(value, datetime) and value.tzinfo is None:
+                self._check_zone(at)
+            try:
+                key = sort_key(value if is_sortable else self._standard(column.comparable(value)))
+            except TypeError:
+                self._refuse_type(at, type(value).__name__, column.kind_title)
+                raise
             if key[0] != kinds[at] and value is not None:
+                self._refuse_type(at, type(value).__name__, column.kind_title)
                 return None
             prefix += key
         return prefix
+
+    def _check_zone(self, at: int) -> None:
+        """Raise TypeError for a time without a zone, if the first item's field has one.
+
+        A field's type does not say which kind it holds. The bound would count as UTC, although
+        `datetime.now()` gives the local time.
+        """
+        layout = self._index.layout
+        for entry in self._source.between(b"", TOP, False, 1):
+            name = name_in(entry)
+            if layout.is_by_key:
+                key = self._table.key_of(name)
+                times = [key[at] if isinstance(key, tuple) else key]
+            else:
+                times = [*layout.columns[at].values_in(self._stored_part(name))]
+            if any(getattr(time, "tzinfo", None) is not None for time in times):
+                self._refuse_type(at, "datetime without a zone", "datetime with a zone")
+
+    def _refuse_type(self, at: int, given: str, declared: str) -> None:
+        """Raise TypeError for the value at a position, except at earlier levels."""
+        if self._table.transaction.refuses_mistakes():
+            field = ".".join(self._index.layout.queried[at].path) or self._index.layout.sorted_by
+            raise TypeError(
+                f"{self._index.name} got a value of type {given} for {field}, which it sorts as "
+                f"{declared}"
+            ) from None
 
     def _check_key_range(self) -> None:
         """Raise TypeError if this index by key can only be walked as a whole."""
@@ -378,16 +410,19 @@ class Query:
         `part` is the item's value as far as the indexes need it. It must come from the layer that
         made the entry, or the cursor would mark the item's earlier position.
         """
-        indexer = self._indexer
-        table = self._table
         is_own = self._layer is not None and name in self._layer.items
         if is_own or self._assigned is not None:
-            part = indexer.reader.indexed_part_of_copy(self.fetch(name))
-        elif table.overlay is not None and name in table.overlay.items:
-            part = indexer.part_of_stored(name, table.overlay.items[name])
+            part = self._indexer.reader.indexed_part_of_copy(self.fetch(name))
         else:
-            part = indexer.committed_part(name)
+            part = self._stored_part(name)
         return write_cursor(self._index.layout.fields_in(entry, part), name)
+
+    def _stored_part(self, name: str) -> Any:
+        """An item's indexed part before the running command, with the changes in flight."""
+        overlay = self._table.overlay
+        if overlay is not None and name in overlay.items:
+            return self._indexer.part_of_stored(name, overlay.items[name])
+        return self._indexer.committed_part(name)
 
     def _start_after(self, cursor: list[Any], reverse: bool) -> None:
         """Narrow the range to the entries that follow a cursor."""

@@ -28,24 +28,29 @@ class AssignedDict:
         self.table = table
         self.plain = items
         self.ttls: dict[Any, float | None] = {}  # in seconds, where the command has stated them
+        self.unstated_keys: set[Any] = set()  # like a table's `unstated_expiries`
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.plain, name)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        # Only the object that is already there keeps its expiry, as after `+=` on a list. So `+= 1`
-        # removes the expiry here, although it would keep it in a stored table.
-        if self.ttls and self.plain.get(key) is not value:
-            self.ttls.pop(key, None)
+        if self.ttls.get(key) is not None:
+            if self.table.transaction.refuses_mistakes():
+                self.unstated_keys.add(key)
+            elif self.plain.get(key) is not value:  # at earlier levels, `+=` on a list keeps it
+                del self.ttls[key]
         self.plain[key] = value
 
     def update(self, /, *args: Any, **kwargs: Any) -> None:
-        """Like `dict.update`. An item that is replaced loses its expiry, as in an assignment."""
+        """Like `dict.update`. Replacing an item counts as an assignment."""
         if not self.ttls or isinstance(self.plain, Counter):  # a Counter adds to its items
             self.plain.update(*args, **kwargs)
             return
         items = dict(*args, **kwargs)
-        self._forget_expiries(key for key in items if self.plain.get(key) is not items[key])
+        if self.table.transaction.refuses_mistakes():
+            self.unstated_keys.update(key for key in items if self.ttls.get(key) is not None)
+        else:
+            self._forget_expiries(key for key in items if self.plain.get(key) is not items[key])
         self.plain.update(items)
 
     def __ior__(self, other: Any) -> AssignedDict:
@@ -86,6 +91,7 @@ class AssignedDict:
         if transaction.rules.forgets_removed_expiries or not transaction.is_replicated_write():
             for key in removed_keys:
                 self.ttls.pop(key, None)
+                self.unstated_keys.discard(key)
 
     def __copy__(self) -> dict[Any, Any]:
         return self.plain.copy()
@@ -98,11 +104,13 @@ class AssignedDict:
         if not (keep_expiry and key in self.plain):
             self.ttls[key] = None
         self.plain[key] = value
+        self.unstated_keys.discard(key)
 
     def expire(self, key: Any, seconds: float | None) -> None:
         """Like `Table.expire`."""
         self.seconds_left(key)  # raises KeyError for a missing key
         self.ttls[key] = seconds
+        self.unstated_keys.discard(key)
 
     def seconds_left(self, key: Any) -> float | None:
         """Like `Table.seconds_left`."""
@@ -202,7 +210,8 @@ class Assignments:
                 )
             if value is not table:
                 contents.append((table, _encode(table, value)))
-                _note_lost_expiries(table, value)
+                if isinstance(value, AssignedDict) and table.transaction.refuses_mistakes():
+                    _check_expiries(table, value)
 
         self.undo()
         for table, rows in contents:
@@ -279,19 +288,20 @@ def _dict_class(table: StoredDict) -> type[dict[Any, Any]]:
     return Counter if isinstance(table, CounterTable) else dict
 
 
-def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> None:
-    """Have the table warn if a plain dict replaces items that had a deadline.
-
-    Those items will never expire, which may be an oversight. The table warns about those in
-    `guessed_expiries`. We leave out an item if the command has stated its expiry, with `expire` or
-    `set(keep_expiry=False)`, or if it had expired before the command (not `existed_before`).
-    """
-    if not (isinstance(value, AssignedDict) and table.has_deadlines()):
+def _check_expiries(table: StoredDict, value: AssignedDict) -> None:
+    """Raise CommandError if an item of an assigned dict loses a deadline without a word on that."""
+    if value.unstated_keys:
+        raise table.unstated_expiry_error()
+    if not (table.deadlines or table.has_deadlines()):
         return
     for key in value.plain.keys() - value.ttls.keys():
         name = table.name_of(key)
-        if table.stored_deadline(name) is not None and table.existed_before(name):
-            table.guessed_expiries.add(name)
+        if table.deadline_of(name) is not None and table.exists(name):
+            raise CommandError(
+                f"{table.transaction.command} assigns a dict to {table.store_name}, whose items "
+                f"would lose their deadlines. Remove items with del self.{table.attribute}[key] "
+                f"instead, or call self.{table.attribute}.clear() first to start without deadlines"
+            )
 
 
 def _encode(table: StoredDict, value: Any) -> list[tuple[str, Any, float | None]]:

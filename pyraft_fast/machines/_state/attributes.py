@@ -5,11 +5,10 @@ would be lost with the next leader. So there are three rules:
 
 - A class attribute without an annotation, like `issued = 0`, is a field if its value is immutable
   and can be stored. A stored value always wins over the one in the class.
-- A write may set no other public attribute. A private one that is no field, or one that a read
-  sets, lasts only for that command, as do the caches of the machine's methods.
+- A write may set no other attribute. A private one that a read sets lasts only for that command, as
+  do the caches of the machine's methods.
 - `Shop.orders = {}` and `vars(self).update(...)` bypass our descriptors. We notice that after the
-  command, and put the annotated fields back. A field without an annotation is not put back, and
-  gets a warning if it was set through the class.
+  command, put the fields back, and fail the command.
 """
 
 import functools
@@ -19,7 +18,6 @@ from enum import Enum
 from types import FunctionType
 from typing import Any, Final
 
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._state.fields import Field
 from pyraft_fast.machines._state.owner import StateOwner
@@ -27,8 +25,6 @@ from pyraft_fast.machines._state.store_view import GONE
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
-
-logger = get_logger(__name__)
 
 PLAIN_TYPES: Final = (int, float, str, bool, type(None))  # for a field that begins as None
 MISSING: Final = sentinel("MISSING")
@@ -98,41 +94,48 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
         object.__setattr__(machine, name, value)
         return
 
-    # Setting a cached property only fills a cache, so it is treated as in a read.
-    is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
     # An instance attribute, as from `__init__`, hides the field, so nobody would see a stored
     # value.
     is_field = (
         isinstance(declared, ImplicitField) and name not in attributes and declared.fits(value)
     )
-    if is_write and is_field:
+    is_private = name.startswith("_")
+    if isinstance(declared, functools.cached_property):
+        is_refused = False  # this only fills a cache
+    elif not transaction.is_write:
+        is_refused = not is_private and transaction.refuses_mistakes()
+        if is_refused and is_field:
+            raise transaction.refuse(f"{machine.machine_name}.{name}")
+    elif is_field:
         machine._fields.assign(name, value)
-    elif is_write and not name.startswith("_"):
-        raise CommandError(_not_replicated(machine, name, value, ":"))
+        return
     else:
-        assign_for_command(machine, name, value, transaction.resets)
+        is_refused = not is_private or transaction.refuses_mistakes()
+
+    if is_refused:
+        raise CommandError(_not_replicated(machine, name, value))
+    assign_for_command(machine, name, value, transaction.resets)
 
 
 def assign_for_command(machine: StateOwner, name: str, value: Any, resets: dict[Any, Any]) -> None:
     """Set an ordinary attribute, and add a function that restores it to `resets`.
 
-    The transaction calls all `resets` before each command, and never removes one. So we warn only
-    once for each attribute.
+    The transaction calls all `resets` before each command, and never removes one.
     """
     attributes, key = vars(machine), (id(machine), name)
     if key not in resets:
         resets[key] = functools.partial(_restore, attributes, name, attributes.get(name, MISSING))
-        logger.warning("%s", _not_replicated(machine, name, value, "; if it is state,"))
     attributes[name] = value
 
 
-def _not_replicated(machine: StateOwner, name: str, value: Any, joint: str) -> str:
-    """Return the error or warning. `joint` stands between the problem and the advice."""
+def _not_replicated(machine: StateOwner, name: str, value: Any) -> str:
     sets = f"{machine._work.command} sets {type(machine).__name__}.{name}"
     if name in machine._shape.indexes:
         return f"{sets}, which is an index and follows its table: change the table instead"
     advice = f"annotate it in the class, as in {name}: {type(value).__name__}"
-    return f"{sets}, which is not replicated{joint} {advice}"
+    if name.startswith("_"):
+        advice += "; for a cache, use functools.cached_property"
+    return f"{sets}, which is not replicated: {advice}"
 
 
 def _restore(attributes: dict[str, Any], name: str, value: Any) -> None:
@@ -167,38 +170,32 @@ def bindings_of(machine: StateOwner) -> list[tuple[Any, Any, str, Any]]:
     machine_class = type(machine)
     names = [name for name, value in vars(machine_class).items() if type(value) is Field]
     names += [name for name, value in vars(machine).items() if isinstance(value, StoredDict)]
-    places = [(owner, name) for owner in (machine, machine_class) for name in names]
-    # An instance attribute may hide an implicit field, so we watch those only in the class.
-    places += [
-        (machine_class, name)
-        for name, value in vars(machine_class).items()
-        if type(value) is ImplicitField
+    return [
+        (owner, vars(owner), name, vars(owner).get(name, MISSING))
+        for owner in (machine, machine_class)
+        for name in names
     ]
-    return [(owner, vars(owner), name, vars(owner).get(name, MISSING)) for owner, name in places]
 
 
-def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> None:
+def implicit_bindings_of(machine: StateOwner) -> list[list[Any]]:
+    """Like `bindings_of`, for the fields without an annotation.
+
+    A program may set those in the class between commands, as it would any constant. So the runner
+    updates each binding's object before a write. An instance attribute may hide such a field.
+    """
+    kind = type(machine)
+    return [[kind, vars(kind), name, MISSING] for name in machine._shape.implicit]
+
+
+def refuse_rebound(bindings: list[Any], command: str) -> None:
     """Restore the `bindings_of` a machine, and raise CommandError if any had changed.
 
-    Otherwise later writes would change objects that are not stored. An attribute without an
-    annotation may be meant as a local counter, so it gets one warning and is no longer watched.
+    Otherwise later writes would change objects that are not stored.
     """
-    rebound = ""
-    # We go backwards, so that deleting a binding does not shift those still to come.
-    for at, (owner, namespace, name, value) in reversed([*enumerate(bindings)]):
+    rebound = advice = ""
+    for owner, namespace, name, value in reversed(bindings):
         if namespace.get(name, MISSING) is value:
             continue
-        if type(value) is ImplicitField:
-            del bindings[at]
-            logger.warning(
-                "%s or earlier code sets %s through the class, which is not replicated; if it is "
-                "state, write self.%s = ..., and otherwise annotate it with ClassVar",
-                command,
-                name,
-                name,
-            )
-            continue
-
         rebound = name
         if not isinstance(owner, type):
             _restore(namespace, name, value)
@@ -206,9 +203,11 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
             delattr(owner, name)
         else:
             setattr(owner, name, value)
+        is_annotated = type(value) is not ImplicitField
+        advice = "" if is_annotated else ", or annotate it with ClassVar if it is no state"
 
     if rebound:
         raise CommandError(
             f"{command} was undone, because {rebound} was set through the class or `__dict__`, "
-            f"which is not replicated: write self.{rebound} = ..."
+            f"which is not replicated: write self.{rebound} = ...{advice}"
         )

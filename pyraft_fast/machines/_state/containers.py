@@ -67,12 +67,10 @@ class CounterTable(StoredDict):
             self._add(key, -count)
 
     def _add(self, key: Any, count: int) -> None:
+        # This is a change in place, which keeps a deadline. The program cannot state that here.
         self[key] += count
-        # An assignment to an expiring item makes the table guess whether the deadline should stay,
-        # and warn about the items in `guessed_expiries`. For `+=` on a number it stays. We suppress
-        # the warning, since the program cannot change the line above.
-        if self.guessed_expiries:
-            self.guessed_expiries.discard(self.name_of(key))
+        if self.unstated_expiries:
+            self.unstated_expiries.discard(self.name_of(key))
 
     def copy(self) -> Counter[Any]:
         """A Counter with the same items."""

@@ -15,13 +15,15 @@ cdef class KeyedView(StoreView):
     cdef object _decode_key
     cdef str _plain_name
 
-    @cython.locals(key_form=ValueType)
     cpdef str name_of(self, key)
+    @cython.locals(key_form=ValueType)
+    cdef str _name_of(self, key)
     @cython.locals(at=Py_ssize_t)
     cdef bint _is_plain_tuple(self, key) except -1
     @cython.locals(encoded=bytes)
     cdef str _name_of_plain(self, key)
     cpdef str find_name(self, key)
+    cdef str _find_name(self, key)
     cpdef key_of(self, str name)
     cdef check_new_key(self, str name)
     cpdef bint has(self, str name) except -1

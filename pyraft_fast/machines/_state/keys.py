@@ -17,7 +17,6 @@ import msgspec
 from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.migrate_signals import Misread
 from pyraft_fast.machines._state.spellings import Spellings
@@ -26,8 +25,6 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.purpose import LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.standard_values import standard
 from pyraft_fast.machines._values.value_type import ValueType
-
-logger = get_logger(__name__)
 
 encode_json: Final = msgspec.json.Encoder().encode
 
@@ -55,8 +52,15 @@ class KeyedView(StoreView):
     def name_of(self, key: Any) -> str:
         """Return the name under which to store a key. Raises TypeError for a wrong simple type.
 
-        If an equal key is stored in another spelling, this is that item's name.
+        If an equal key is stored in another spelling, this is that item's name. Raises
+        CommandError for a key that would come back as another one.
         """
+        name = self._name_of(key)
+        if self.may_change_keys:
+            self._refuse_changed_key(key, name)
+        return name
+
+    def _name_of(self, key: Any) -> str:
         if type(key) is str and self.has_str_keys:
             return key
         if self._is_plain_tuple(key):
@@ -72,9 +76,7 @@ class KeyedView(StoreView):
             )
         name = key_form.name(key)
 
-        if self.may_change_keys:
-            self._warn_changed_key(key, name)
-        elif key_form.classes and not key_form.root.fits(key):
+        if key_form.classes and not key_form.root.fits(key):
             self._warn_other_class(key)
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
@@ -85,18 +87,25 @@ class KeyedView(StoreView):
 
         This is more lenient than `name_of`, since `None in self.orders` must simply be false.
         """
+        name = self._find_name(key)
+        # A key that cannot be stored is absent, but 7 must not find the item of "7".
+        if self.may_change_keys and name is not None and self.has(name):
+            self._refuse_changed_key(key, name)
+        return name
+
+    def _find_name(self, key: Any) -> str | None:
         kind = self.key_form.kind
         if self._is_plain_tuple(key):
             return self._name_of_plain(key)
         # As in a dict, (1.0, 2.0) finds (1, 2), although its text differs.
         if type(key) is tuple and not self.key_form.root.fits(key):
-            return self.name_of(_with_integers(key))
+            return self._name_of(_with_integers(key))
         if type(key) is float and not self.key_form.is_simple and not self.key_form.root.fits(key):
             # With exact values, 9.0 finds the 9 of `int | None`.
             is_exact = self.transaction.rules.has_exact_values
-            return self.name_of(_with_integers(key) if is_exact else key)
+            return self._name_of(_with_integers(key) if is_exact else key)
         if type(key) is kind or not self.key_form.is_simple:
-            return self.name_of(key)
+            return self._name_of(key)
 
         # The keys have a simple type, and this one has another. Like a dict, we raise TypeError if
         # it is unhashable.
@@ -104,7 +113,7 @@ class KeyedView(StoreView):
         if kind is str and isinstance(key, str):  # `str` would give the name of an enum's member
             return str.__str__(key)
         try:
-            return self.name_of(kind(key)) if kind(key) == key else None  # as 1.0 and True equal 1
+            return self._name_of(kind(key)) if kind(key) == key else None  # as 1.0 and True equal 1
         except (TypeError, ValueError, OverflowError):  # fmt: skip
             return None
 
@@ -127,18 +136,15 @@ class KeyedView(StoreView):
         with suppress(msgspec.ValidationError, TypeError, ValueError):
             self.key_form.plain(key, False)
 
-    def _warn_changed_key(self, key: Any, name: str) -> None:
+    def _refuse_changed_key(self, key: Any, name: str) -> None:
         try:
             back = self.key_of(name)
         except (msgspec.DecodeError, TypeError):  # fmt: skip
             return  # `check_new_key` refuses it
-        if back != key:
-            self.may_change_keys = False  # one warning is enough
-            logger.warning(
-                "the key %.100r of %s will come back as %.100r: declare the keys' exact type",
-                key,
-                self.store_name,
-                back,
+        if back != key and self.transaction.refuses_mistakes():
+            raise CommandError(
+                f"the key {key!r:.100} of {self.store_name} would come back as {back!r:.100}: "
+                "declare the keys' exact type"
             )
 
     def check_new_key(self, name: str) -> None:

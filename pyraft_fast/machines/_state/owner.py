@@ -3,7 +3,7 @@
 They are declared as protocols, because the real classes are in `_classes`, which imports us.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from typing import ClassVar, Protocol
 
 from pyraft_fast.machines._state.fields import StoredFields
@@ -16,6 +16,10 @@ class DeclaredParts(Protocol):
     @property
     def indexes(self) -> Container[str]:
         """The attributes that are indexes."""
+
+    @property
+    def implicit(self) -> Iterable[str]:
+        """The fields without an annotation."""
 
 
 class StateOwner(Protocol):

@@ -63,6 +63,8 @@ class MachineRules:
         self.has_bookmarks = level >= rules.BOOKMARKS
         # A catalog entry has a history. Earlier releases would drop it when they apply a step.
         self.records_history = level >= rules.CATALOG_HISTORY
+        # Even a command that every node runs fails for a likely mistake.
+        self.refuses_mistakes = level >= rules.REFUSED_MISTAKES
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""
@@ -83,7 +85,7 @@ class MachineRules:
         return True
 
     def overrule_expiry(self, table: AnyView, name: str, value: object) -> bool | None:
-        """Whether an assignment keeps an item's expiry. None leaves that to `expiry`."""
+        """Whether an assignment keeps an item's expiry. None asks the command to state that."""
         return None
 
     def awaits_default(self, view: AnyView, name: str | None) -> bool:

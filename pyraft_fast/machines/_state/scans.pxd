@@ -4,7 +4,6 @@ from pyraft_fast.machines._state.keys cimport KeyedView
 cdef class ScannableView(KeyedView):
     cdef public bint is_iterated
     cdef public Py_ssize_t resizes
-    cdef bint _has_warned_of_resize
 
     cdef _find_key_order(self)
     cpdef count_stored(self)

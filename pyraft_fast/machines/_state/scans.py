@@ -2,7 +2,8 @@
 
 A scan must show the items as a dict would: in the order of insertion, with the changes in flight
 and the command's own, and without expired ones. It copies nothing, since the store stays as it is
-until the command is done:
+until the command is done. A loop may add and remove keys: it visits those that it began with, and
+that are still there.
 
     stored_names    the store's live items, with the changes in flight
     in_order        those, corrected by a `KeyOrder` for the command's own changes
@@ -10,14 +11,11 @@ until the command is done:
 
 from collections.abc import Iterator
 
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.keys import KeyedView
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
-
-logger = get_logger(__name__)
 
 
 class ScannableView(KeyedView):
@@ -28,12 +26,9 @@ class ScannableView(KeyedView):
     ) -> None:
         super().__init__(store_name, transaction, key_form)
         self.is_iterated = False  # whether the running command has begun a loop
-        # A loop calls `warn_loop` if this count has changed since its start. `StoredDict` counts
-        # each removed key. It counts new keys only while `is_iterated` is set, since recognizing
-        # one costs a lookup. It also counts the end of a command, so that an iterator which has
-        # outlived its command reaches `warn_loop`, and fails there.
+        # Once this count has changed, a loop skips the removed keys. `StoredDict` counts each one,
+        # and also the end of a command, so that an iterator fails if it has outlived its command.
         self.resizes = 0
-        self._has_warned_of_resize = False
 
     def in_order(self, backwards: bool = False) -> Iterator[str]:
         """The names of all items as of this moment, oldest first unless `backwards`."""
@@ -84,21 +79,6 @@ class ScannableView(KeyedView):
         """
         if self.transaction.scan_items_max and len(self.data) > self.transaction.scan_items_max:
             self.transaction.stop_migrate(TooManyItems())
-
-    def warn_loop(self) -> None:
-        """Warn once that a loop has added or removed keys, or raise if its command has ended.
-
-        A dict would raise for such keys too, but released programs rely on the loop going on.
-        """
-        self.note_full_scan()  # raises if the command has ended
-        if not self._has_warned_of_resize:
-            self._has_warned_of_resize = True
-            logger.warning(
-                "%s adds or removes keys of %s during a loop, which Python's dict does not allow; "
-                "loop over a list() of it",
-                self.transaction.command,
-                self.store_name,
-            )
 
     def has_expired(self) -> bool:
         """Whether any item, in flight or stored, may be past its deadline.

@@ -8,11 +8,9 @@ which are in use: in the store, in the changes in flight, and in the running com
 from collections.abc import Collection
 from typing import Any
 
-from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import DerivedView
-
-logger = get_logger(__name__)
 
 
 class Spellings(DerivedView):
@@ -30,7 +28,6 @@ class Spellings(DerivedView):
         # leaves it. If the set grows too large, the overlay drops us, and `_update_in_flight`
         # starts over.
         self._unseen: set[str] | None = None
-        self._has_warned = False
 
     def find(self, key: Any, name: str) -> str:
         """The name of the item whose key equals `key`, or `name` if there is none."""
@@ -48,8 +45,19 @@ class Spellings(DerivedView):
         if table.overlay is not None and table.overlay.items:
             self._update_in_flight(table.overlay)
             asked.update(self._in_flight.get(canonical, ()))
-        # If several spellings exist, `min` makes every node choose the same one.
-        return min(filter(table.has, asked.union(self._stored.get(canonical, ()))), default=name)
+        found = [*filter(table.has, asked.union(self._stored.get(canonical, ())))]
+        if len(found) > 1:
+            self.refuse_equal_keys("a lookup must spell one of them exactly")
+        # At earlier levels, `min` makes every node choose the same one of several.
+        return min(found, default=name)
+
+    def refuse_equal_keys(self, consequence: str) -> None:
+        """Raise CommandError for keys that were different to the release that stored them."""
+        if self.table.transaction.refuses_mistakes():
+            raise CommandError(
+                f"{self.table.store_name} has several keys that are equal in this release, so "
+                f"{consequence}. Loop over its keys, and delete all but one of those"
+            )
 
     def _clear(self) -> None:
         self._stored = {}
@@ -64,15 +72,6 @@ class Spellings(DerivedView):
             stored = tuple([one for one in known if one in table.data])
             if stored:
                 self._stored[canonical] = stored
-
-            if len(stored) + (canonical in table.data) > 1 and not self._has_warned:
-                self._has_warned = True
-                logger.warning(
-                    "%s has several keys that equal %.100s in this release, so a lookup finds only "
-                    "one of them, and a copy of the dict loses the others",
-                    table.store_name,
-                    name,
-                )
 
     def _update_in_flight(self, overlay: Overlay) -> None:
         """Bring `_in_flight` up to date."""

@@ -210,6 +210,7 @@ class StoreView(EncodedStore):
         self.deadlines.pop(name, None)
         self.changes[name] = None
         self.removed.add(name)
+        self.unstated_expiries.discard(name)
         self.read_names.discard(name)
         if self.key_order is not None:
             self.key_order.remove(name)

@@ -1,7 +1,6 @@
 cimport cython
 
 from pyraft_fast._native._keyspace cimport storable
-from pyraft_fast.machines._state.encoded_store cimport EncodedStore
 from pyraft_fast.machines._state.scans cimport ScannableView
 from pyraft_fast.machines._state.store_view cimport StoreView
 from pyraft_fast.machines._state.write_set cimport WriteSet
@@ -16,11 +15,8 @@ cdef class StoredDict(ScannableView):
     cdef public ValueType form, value_codec
     cdef object _unconstrained_class
     cdef public bint has_read_items
-    cdef public set guessed_expiries
-    cdef set _warned_commands
     cdef bint _has_long_items
 
     cpdef check_write(self, str name)
     cpdef remove(self, str name)
-    cpdef capture(self, list captured)
     cpdef forget(self)

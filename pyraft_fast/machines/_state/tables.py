@@ -4,8 +4,8 @@
 Most methods turn a key into its name, and then call `fetch`, `has`, `assign` or `remove`, so only
 the items in use are decoded.
 
-A plain assignment does not say whether an item keeps its deadline, so `_assign_expiring` guesses.
-It must know if the command has read the item, which the lookups note in `read_names`.
+A plain assignment does not say whether an item keeps its deadline, so the write must state that
+with `set` or `expire`. Earlier levels guess from the reads that the lookups note in `read_names`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -14,9 +14,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from pyraft_fast._native._keyspace import storable
-from pyraft_fast._store.results import StoreChange
-from pyraft_fast.machines._state.encoded_store import EncodedStore
-from pyraft_fast.machines._state.expiry import keeps_expiry, warn_guessed_expiry
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.scans import ScannableView
 from pyraft_fast.machines._state.store_view import GONE, StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
@@ -50,8 +48,6 @@ class StoredDict(ScannableView):
         self._unconstrained_class = None if form.has_limits else form.kind
 
         self.has_read_items = False  # whether the running command has looped over `items()`
-        self.guessed_expiries: set[str] = set()  # the items whose expiry it has left to our guess
-        self._warned_commands: set[str] = set()  # the commands that were warned about a guess
         self._has_long_items = False  # whether we have warned about a growing item
 
     # The methods of a dict
@@ -197,7 +193,10 @@ class StoredDict(ScannableView):
 
     def copy(self) -> dict[Any, Any]:
         """A dict with the same items."""
-        return dict(self.items())
+        items = dict(self.items())
+        if self.spellings is not None and len(items) < len(self):
+            self.spellings.refuse_equal_keys("a copy would lose some of them")
+        return items
 
     def __or__(self, other: Any) -> Any:
         return self.copy() | (other.copy() if isinstance(other, Table) else other)
@@ -227,7 +226,7 @@ class StoredDict(ScannableView):
         """Set an item. With `keep_expiry` its deadline stays; otherwise it never expires."""
         name = self.name_of(key)
         self._replace(name, value, keep_expiry and self.has(name))
-        self.guessed_expiries.discard(name)
+        self.unstated_expiries.discard(name)
 
     def expire(self, key: Any, seconds: float | None) -> None:
         """Expire an item after `seconds`; None removes its expiry. Raises KeyError."""
@@ -246,7 +245,7 @@ class StoredDict(ScannableView):
             seconds = EXPIRY_SECONDS_MAX  # `sys.maxsize` or infinity for "never"
         ms = None if seconds is None else max(0, round(seconds * 1000))
         self.deadlines[name] = None if ms is None else store.now_ms + ms
-        self.guessed_expiries.discard(name)
+        self.unstated_expiries.discard(name)
 
     def seconds_left(self, key: Any) -> float | None:
         """The time until an item expires, or None if it never does. Raises KeyError."""
@@ -272,25 +271,12 @@ class StoredDict(ScannableView):
             self.read_names.add(name)
 
     def _assign_expiring(self, name: str, value: Any) -> None:
-        """Assign to an item that has a deadline, and guess whether that deadline should stay.
-
-        As in Redis, an increment keeps it and a replacement removes it. So it stays only if the
-        command has read the item, and `keeps_expiry` finds one of two cases: both values are
-        numbers, dates or timedeltas (`hits[ip] += 1`), or they are the same mutable container
-        (`tags[id] += [tag]`). Assigning a text, bool, enum or record removes the deadline.
-
-        A loop over `items()` counts as reading every item. `in`, `keys()` and `values()` do not.
-        """
-        # Earlier levels have their own rule, which gives True or False here. The newest gives None.
-        earlier_verdict = self.transaction.rules.overrule_expiry(self, name, value)
-        keep_expiry = False
-        if earlier_verdict is not None:
-            keep_expiry = earlier_verdict
-        elif self.has(name):  # or else it has expired, and this is a new item
-            self.guessed_expiries.add(name)
-            if name in self.read_names or self.has_read_items:
-                keep_expiry = keeps_expiry(self.fetch(name), value)
-        self._replace(name, value, keep_expiry)
+        """Assign to an item that has a deadline, which stays until the command states another."""
+        keep_expiry = self.transaction.rules.overrule_expiry(self, name, value)
+        is_unstated = keep_expiry is None and self.has(name)  # or else the item has expired
+        self._replace(name, value, keep_expiry or is_unstated)
+        if is_unstated:
+            self.unstated_expiries.add(name)
 
     def _replace(self, name: str, value: Any, keep_expiry: bool) -> None:
         deadline = self.deadline_of(name) if keep_expiry else None
@@ -307,10 +293,8 @@ class StoredDict(ScannableView):
         return self.value_codec
 
     def check_write(self, name: str) -> None:
-        """Also check a new key, and let a running loop notice it."""
+        """Also check a new key."""
         StoreView.check_write(self, name)
-        if self.is_iterated and not self.has(name):
-            self.resizes += 1
 
         # Strings, numbers and plain tuples of them always come back from their names. `_plain_name`
         # is the name last made from a tuple of ints and strs without constraints.
@@ -318,31 +302,23 @@ class StoredDict(ScannableView):
             self.check_new_key(name)
 
     def remove(self, name: str) -> None:
-        """Also count the resize, so that a running loop warns and skips the removed key."""
+        """Also count the resize, so that a running loop skips the removed key."""
         StoreView.remove(self, name)
         self.resizes += 1
 
-    def capture(self, captured: list[StoreChange]) -> None:
-        """Also warn, once per command name, if we had to guess an assigned item's expiry."""
-        EncodedStore.capture(self, captured)
-        command = self.transaction.command
-        if not self.guessed_expiries or command in self._warned_commands:
-            return
-        for name in self.guessed_expiries:
-            if self.changes.get(name) is not None:
-                self._warned_commands.add(command)
-                warn_guessed_expiry(
-                    command, self.store_name, self.attribute, name in self.deadlines
-                )
-                return
+    def unstated_expiry_error(self) -> Exception:
+        return CommandError(
+            f"{self.transaction.command} assigns to an item of {self.store_name} that has a "
+            "deadline, and does not say what becomes of it. To keep it, write "
+            f"self.{self.attribute}.set(key, value, keep_expiry=True); to remove it, pass "
+            "keep_expiry=False"
+        )
 
     def forget(self) -> None:
         """Also end the command's loops, and drop the key spellings that it used."""
         WriteSet.forget(self)
         self.is_iterated = self.has_read_items = False
         self.resizes += 1
-        if self.guessed_expiries:
-            self.guessed_expiries.clear()
         if self.spellings is not None:
             self.spellings.asked.clear()
 

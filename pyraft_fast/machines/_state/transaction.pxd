@@ -46,6 +46,7 @@ cdef class MachineTransaction:
     cpdef end(self)
     @cython.locals(write_set=WriteSet)
     cpdef bint settle(self) except -1
+    cpdef bint refuses_mistakes(self) except -1
     cpdef bint may_change(self) except -1
     @cython.locals(write_set=WriteSet)
     cpdef commit(self)

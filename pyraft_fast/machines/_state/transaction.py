@@ -192,6 +192,8 @@ class MachineTransaction:
         """Encode the changes, and return whether there are any. Raises CommandError."""
         has_changes = False
         for write_set in self.write_sets:
+            if write_set.unstated_expiries:
+                raise write_set.unstated_expiry_error()
             if write_set.held:
                 write_set.settle()
             if write_set.changes or write_set.deadlines:
@@ -276,6 +278,17 @@ class MachineTransaction:
     def is_replicated_write(self) -> bool:
         """Whether every node runs this write: a plain handler calls it, or it is in an old log."""
         return self.is_write and (self.tracker.is_applying or not self.rules.computes_writes)
+
+    def refuses_mistakes(self) -> bool:
+        """Whether the running command fails for a likely mistake, which earlier releases let pass.
+
+        It always does if one node decides. In a handler or an old log, the level must say so.
+        """
+        if self.rules.refuses_mistakes:
+            return True
+        return self.rules.computes_writes and (
+            not self.tracker.is_applying or self.in_direct_read()
+        )
 
     # Unknown fields
 

@@ -9,7 +9,7 @@ cdef class WriteSet:
     cdef public bint is_used
     cdef public Overlay overlay
     cdef public dict held, changes, deadlines
-    cdef public set assigned_names, removed, read_names, fetched_ids
+    cdef public set assigned_names, removed, unstated_expiries, read_names, fetched_ids
     cdef public object own_changes, key_order
 
     cpdef forget(self)

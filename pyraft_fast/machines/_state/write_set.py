@@ -54,8 +54,10 @@ class WriteSet:
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock; None removes one
         self.removed: set[str] = set()  # even if set again, which moves an item to the end
 
-        # The items that were read while the table had deadlines. This tells `hits[ip] += 1`, which
-        # keeps a deadline, from `hits[ip] = 1`.
+        # The items with a deadline that were assigned, until the command says what becomes of it.
+        self.unstated_expiries: set[str] = set()
+        # The items that were read while the table had deadlines. Earlier levels tell by this
+        # `hits[ip] += 1`, which keeps a deadline there, from `hits[ip] = 1`.
         self.read_names: set[str] = set()
         # The ids of the values that `list_as_fetched` has listed. Indexes tell by a reference count
         # whether the command still has a value, and must allow for the list's reference.
@@ -78,6 +80,8 @@ class WriteSet:
             self.deadlines.clear()
         if self.removed:
             self.removed.clear()
+        if self.unstated_expiries:
+            self.unstated_expiries.clear()
         if self.read_names:
             self.read_names.clear()
         if self.fetched_ids:
@@ -94,7 +98,11 @@ class WriteSet:
         if self.edits != edits:
             self.key_order = None
 
-    # The subclasses `EncodedStore` and `StoreView` implement these for the transaction.
+    # The subclasses implement these for the transaction.
+
+    def unstated_expiry_error(self) -> Exception:
+        """The error for an item that is still in `unstated_expiries` when the write returns."""
+        raise NotImplementedError
 
     def settle(self) -> None:
         """Add the held values that have changed to `changes`. Raises CommandError."""

@@ -6,7 +6,7 @@ future, and decodes the result to the method's return type. It also helps to fin
 """
 
 import contextlib
-import warnings
+import sys
 from collections.abc import Generator
 from functools import lru_cache
 from typing import Any, Final, cast
@@ -50,18 +50,7 @@ class Answer[R](AwaitableCall[R]):
             self.future.abandon()
 
     def __bool__(self) -> bool:
-        """Warn of a forgotten `await`, unless the caller has already waited or cancelled.
-
-        The result is always True, since a program may write `if pending:` to test for None.
-        """
-        if not self._is_awaited:
-            warnings.warn(
-                f"a call to {_name(self.future)} is true whatever it answers; put `await` before "
-                "it, or compare it with None",
-                RuntimeWarning,
-                stacklevel=2,
-            )
-        return True
+        return refuse_truth(f"a call to {_name(self.future)}")
 
     def done(self) -> bool:
         """Whether the answer has arrived."""
@@ -185,6 +174,14 @@ def _combined_class(error_class: Any, others: frozenset[type]) -> type:
 
 class WrongAnswer(HandlerError, msgspec.ValidationError):
     """A command returned something that its annotation does not allow."""
+
+
+def refuse_truth(call: str) -> bool:
+    """Raise TypeError in the `__bool__` of a call, which as a condition would always hold."""
+    # The `repr` of a task tests its coroutine with `if`, and a call may be that coroutine.
+    if sys._getframemodulename(2) == "asyncio.base_tasks":
+        return True
+    raise TypeError(f"{call} is neither true nor false: await it first, or compare it with None")
 
 
 def _name(future: Future) -> str:

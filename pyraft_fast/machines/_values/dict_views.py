@@ -26,12 +26,12 @@ class ViewedTable(Protocol):
     """A `StoredDict` of `_state`, which imports this package."""
 
     has_str_keys: bool
-    # The command has used `items()`, which counts as reading every item. An item that was read
-    # keeps its expiry in an update such as `table[key] = count + 1`.
+    # The command has used `items()`, which counts as reading every item. At earlier levels, an item
+    # that was read keeps its expiry in an update such as `table[key] = count + 1`.
     has_read_items: bool
-    is_iterated: bool  # the command has begun a loop, so new keys must be counted in `resizes`
+    is_iterated: bool  # the command has begun a loop
     is_incomplete: bool  # stored items may still lack a generated default
-    resizes: int  # changes whenever the table gains or loses a key
+    resizes: int  # changes whenever the table loses a key
 
     # These three are `ValueType`s. That class is built on the codecs, which import this module.
     key_form: Any
@@ -53,7 +53,6 @@ class ViewedTable(Protocol):
     def in_order(self, backwards: bool, /) -> Iterator[str]: ...
     def fetch(self, name: str) -> Any: ...
     def read_key(self, name: str) -> Any: ...
-    def warn_loop(self) -> None: ...
 
 
 class TableKeys(KeysView[Any]):
@@ -152,10 +151,7 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
 
 
 def skipping_removed(table: ViewedTable, keys: Iterator[Any]) -> Iterator[Any]:
-    """Iterate over `keys`, and skip those that the loop's body has removed from the table.
-
-    A real dict would raise if its size changed during a loop. We only warn.
-    """
+    """Iterate over `keys`, and skip those that the loop's body has removed from the table."""
     table.is_iterated = True
     # The generator is separate so that `resizes` is read now, and not at the first `next`.
     return _skipping_removed(table, keys, table.resizes)
@@ -163,8 +159,5 @@ def skipping_removed(table: ViewedTable, keys: Iterator[Any]) -> Iterator[Any]:
 
 def _skipping_removed(table: ViewedTable, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
     for key in keys:
-        if table.resizes != resizes:
-            table.warn_loop()
-            if key not in table:
-                continue
-        yield key
+        if table.resizes == resizes or key in table:  # `in` raises if the command has ended
+            yield key

@@ -36,7 +36,8 @@ def as_container(value: Any) -> Any:
         return dict(value)
     if isinstance(value, deque | TableKeys | TableValues):
         return list(value)
-    raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
+    advice = value.__raft_advice__ if hasattr(type(value), "__raft_advice__") else ""
+    raise TypeError(f"a {type(value).__name__} cannot be stored or sent{advice}")
 
 
 def as_output(value: Any) -> Any:

@@ -12,7 +12,8 @@ class Table[K, V](MutableMapping[K, V]):
     """A dict whose items may expire: `locks: Table[str, Lock]`.
 
     An item keeps its expiry when it is changed in place. To replace it, use `set`, which says what
-    becomes of the expiry.
+    becomes of the expiry. A plain assignment to an item that expires fails the write, or needs an
+    `expire` after it.
     """
 
     __slots__ = ()

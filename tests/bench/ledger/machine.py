@@ -43,7 +43,7 @@ class Ledger(Machine):
 
     @read
     def statement(self, account: int) -> tuple[Account, list[Item]]:
-        newest = self.by_source.values(account, account, limit=PAGE_ITEMS, reverse=True)
+        newest = self.by_source.values(low=account, high=account, limit=PAGE_ITEMS, reverse=True)
         return self.accounts[account], newest
 
     @write

@@ -32,7 +32,7 @@ class Rows(Machine):
             elif step == "e" and 7 in self.rows:
                 self.rows.expire(7, 1000)
             elif step.isdigit():
-                self.rows[int(step)] = Row(0)
+                self.rows.set(int(step), Row(0), keep_expiry=False)
         return self.show()
 
     @read

@@ -38,7 +38,7 @@ class Stock(Machine):
 
     @read
     def between(self, low: int, high: int) -> int:
-        return self.by_count.count(low, high)
+        return self.by_count.count(low=low, high=high)
 
     @read
     def third(self, item: str) -> decimal.Decimal:

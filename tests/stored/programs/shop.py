@@ -144,7 +144,7 @@ if LEVEL >= 3:
 
         @read
         def since(self, year: int) -> list[Book]:
-            return self.by_year.values(year)
+            return self.by_year.values(low=year)
 
     machines += [Library]
 

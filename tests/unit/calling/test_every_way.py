@@ -22,6 +22,7 @@ from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import WAIT_SECONDS, free_port
 from tests.support.samples import examples, sample
 from tests.unit.client.ways import second_worker
+from tests.unit.machines.bench import Bench
 from tests.unit.machines.programs import kinds, scope
 from tests.unit.server.fake import eventually
 
@@ -428,14 +429,19 @@ def notify(node, words):
     return node.get_handler_func("mailer.send")(node, ["mailer.send"])
 
 
-def test_a_write_gets_the_loop_only_where_the_log_would_change_its_meaning(tmp_path, caplog):
+def test_a_write_gets_the_loop_only_where_the_log_would_change_its_meaning(tmp_path):
     program = {"machines": [Mailer], "handlers": {"notify": [notify, "we", 0, 0]}}
     with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, **program) as node:
-        for count in (1, 2):
-            with pytest.raises(RuntimeError, match="no running event loop"):
-                node.sync[Mailer].send()
-            assert node.call("notify") == count
-    assert caplog.text.count("mailer.send uses the node's event loop") == 1
+        for call in (node.sync[Mailer].send, lambda: node.call("notify")):
+            with pytest.raises(Exception, match="no running event loop"):
+                call()
+
+    async def replay():
+        run = Bench(Mailer, level=11)
+        run.store.tracker.is_applying = True
+        return [run.command("mailer.send") for _ in range(2)]
+
+    assert asyncio.run(replay()) == [1, 2]
 
 
 def sees_loop(node, words):

@@ -16,7 +16,7 @@ from pyraft_fast.errors import ConfigError
         ("redis://a:5010,redis://b:5020", ["a:5010", "b:5020"]),
         ("redis://a:5010,b,[::1]:5030/2", ["a:5010", "b:6379", "[::1]:5030"]),
         ("a:1, VALKEY://b:2/0, c", ["a:1", "b:2", "c:6379"]),
-        ("redis://a:1?ssl_ca_certs=/me@home/ca.crt,valkey://:pw@:2", ["a:1", "127.0.0.1:2"]),
+        ("redis://a:1,valkey://:pw@:2", ["a:1", "127.0.0.1:2"]),
     ],
 )
 def test_members_are_named_as_text(text: str, members: list[str]) -> None:
@@ -77,8 +77,9 @@ def test_errors_quote_no_part_of_a_password(text: str) -> None:
     assert "open" not in str(caught.value) and "sesame" not in str(caught.value)
 
 
-def test_tls_options_without_tls_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
-    read_members("redis://:sesame@a:5010", None)
-    assert not caplog.text
-    assert read_members("redis://:sesame@a:5010?ssl_ca_certs=ca.crt", None).context is None
-    assert "not encrypted" in caplog.text and "sesame" not in caplog.text
+def test_tls_options_without_tls_are_refused() -> None:
+    with pytest.raises(ConfigError, match="write rediss://") as caught:
+        read_members("redis://:sesame@a:5010?ssl_ca_certs=ca.crt", None)
+    assert "sesame" not in str(caught.value)
+    with pytest.raises(ConfigError, match="write rediss://"):  # this @ ends no password
+        read_members("redis://a:1?ssl_ca_certs=/me@home/ca.crt,valkey://:pw@:2", None)

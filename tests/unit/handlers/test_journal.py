@@ -348,7 +348,7 @@ class Seats(Machine):
 
     @read
     def of(self, buyer: str) -> list[str]:
-        return list(self.by_buyer.keys(buyer))
+        return list(self.by_buyer.keys(low=buyer))
 
 
 @raft.write_handler

@@ -33,7 +33,7 @@ class Journal(Kept[int], version=2):
     def note(self, key: str) -> int:
         self.counts[key] = self.counts.pop(key, 0)
         self.counts.expire(key, 3600)
-        self.counts[key] += 1
+        self.counts.set(key, self.counts[key] + 1, keep_expiry=True)
         at = self.now.astimezone(timezone(timedelta(hours=2)))
         for price in ("1.5", "1.50"):
             self.notes.setdefault(Decimal(price), Note(at, {"b": {2, 1}, "a": set()})).uses += 1

@@ -153,12 +153,6 @@ def test_an_invalid_machine_is_refused_when_the_node_is_made(tmp_path: Any) -> N
         @write
         def put(self, key) -> None: ...  # type: ignore[no-untyped-def]
 
-    class Variable(Machine):
-        cache = {}  # noqa: RUF012
-
-        @read
-        def get(self) -> None: ...
-
     def refused(*kinds: type[Machine]) -> str:
         with pytest.raises(ConfigError) as error:
             RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=kinds)
@@ -166,7 +160,6 @@ def test_an_invalid_machine_is_refused_when_the_node_is_made(tmp_path: Any) -> N
 
     assert "Socket.links: a socket cannot be stored" in refused(Socket)
     assert "annotate the type of 'key'" in refused(Unnamed)
-    assert "Variable.cache would not be replicated" in refused(Variable)
     with pytest.raises(ConfigError, match=r"Clock.now: Machine already uses that name"):
 
         class Clock(Machine):

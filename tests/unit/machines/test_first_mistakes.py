@@ -85,15 +85,13 @@ def test_a_caller_can_patch_a_method_but_cannot_assign_a_field() -> None:
                 assert proxy.ping.return_value == "patched"
 
 
-def test_an_ignored_counter_is_reported_with_advice_that_works(caplog) -> None:
-    Bench(machine({"stock": dict[str, int]}, {"stock": Counter()}))
-    assert "declare it as Counter[...]" in caplog.text
-    caplog.clear()
+def test_an_ignored_counter_is_refused_with_advice_that_works() -> None:
+    with pytest.raises(ConfigError, match=r"declare it as Counter\[...\]"):
+        Cluster(machine({"stock": dict[str, int]}, {"stock": Counter()}))
     run = Bench(machine({"stock": Counter[str]}, {"stock": Counter()}))
     for amount in 30, 12:
         run(lambda m, amount=amount: m.stock.update({"pen": amount}))
     assert run(lambda m: m.stock["pen"]) == 42
-    assert not caplog.text
 
 
 def test_a_leader_task_may_name_a_class_that_is_not_imported() -> None:

@@ -5,6 +5,7 @@ import pytest
 from pyraft_fast import Machine, read
 from pyraft_fast._calling.methods import Calls
 from pyraft_fast.future import Future
+from pyraft_fast.testing import Cluster
 
 
 class Users(Machine):
@@ -13,7 +14,14 @@ class Users(Machine):
         return False
 
 
-def test_the_truth_of_a_call_warns_at_the_callers_line() -> None:
-    with pytest.warns(RuntimeWarning, match="is_admin.*await") as caught:
-        assert Calls(Users, Future).is_admin("stranger")
-    assert caught[0].filename == __file__
+def test_a_call_is_neither_true_nor_false() -> None:
+    with pytest.raises(TypeError, match=r"is_admin.*await"):
+        bool(Calls(Users, Future).is_admin("stranger"))
+
+
+def test_a_condition_is_neither_true_nor_false() -> None:
+    with Cluster(Users, nodes=1) as cluster:
+        condition = cluster.node.until(Users, lambda users: True, 1)
+        with pytest.raises(TypeError, match=r"until.*await"):
+            bool(condition)
+        assert condition.get()

@@ -6,6 +6,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Schedule, schedule
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench
@@ -105,21 +106,20 @@ def test_a_stuck_worker_cannot_touch_the_next_claim() -> None:
         assert jobs.claim(wait=2, owner="last") and jobs.done("mail", due, "last")
 
 
-@pytest.mark.parametrize("move", [None, False, True])
-def test_a_job_moves_only_if_it_is_told_to(
-    move: bool | None, caplog: pytest.LogCaptureFixture
-) -> None:
+@pytest.mark.parametrize("move", [False, True])
+def test_a_job_moves_only_if_it_is_told_to(move: bool) -> None:
     three = datetime(2026, 1, 2, 3, tzinfo=ZoneInfo("Europe/Berlin"))
     with Cluster(Schedule, nodes=1) as cluster:
         jobs, name = cluster[Schedule], f"nightly {move}"
         jobs.every(name, 86_400, first=three)
         cluster.pass_time(three.replace(month=7, hour=12) - cluster.now)
         assert jobs.done(name, jobs.claim().due)
-        assert not jobs.every(name, 86_400, first=three, move=move) and name not in caplog.text
+        assert not jobs.every(name, 86_400, first=three)
+        with pytest.raises(CommandError, match="Pass move=True"):
+            jobs.every(name, 86_400, first=three.replace(hour=5))
         answers = [jobs.every(name, 86_400, first=three.replace(hour=5), move=move) for _ in "ab"]
         assert answers == [bool(move), False]
         assert jobs.all()[0].due == three.replace(month=7, day=3, hour=5 if move else 3)
-        assert caplog.text.count(name) == (move is None)
 
 
 def test_an_overdue_job_stays_due_when_it_moves() -> None:

@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast import Index, Timers, converts
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._tools.replay.forecast import forecast
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._versions import completion
 from pyraft_fast.machines._versions import release as releases
 from tests.support.spies import spy
@@ -100,7 +100,7 @@ def test_the_new_class_does_not_read_what_an_earlier_one_fills() -> None:
 
 
 @pytest.mark.parametrize("place", ["set", "dict", "table"])
-def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(place, caplog) -> None:
+def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(place) -> None:
     def start(is_compared, before=None):
         key = account(("label", str, field(compare=is_compared)), frozen=True)
         hints = {"set": dict[str, set[key]], "dict": dict[str, dict[key, int]]}
@@ -115,8 +115,11 @@ def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(pla
     [refusal] = forecast(second.store, second.versions, {})["refused"]
     assert "cannot use 1 of the values in m.t" in refusal
     if place == "table":
-        second(lambda m: key(1, "red") in m.t)
-        assert "m.t has several keys that equal" in caplog.text
+        for ambiguous in (lambda m: key(1, "red") in m.t, lambda m: m.t.copy()):
+            with pytest.raises(CommandError, match=r"m\.t has several keys that are equal"):
+                second(ambiguous)
+        second(lambda m: m.t.pop(next(iter(m.t))))
+        assert second(lambda m: m.t[key(1, "red")]) == 8
     else:
         with pytest.raises(TryAgain, match="does not compare"):
             second(lambda m: m.t["a"])

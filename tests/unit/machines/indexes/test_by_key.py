@@ -97,7 +97,9 @@ def test_a_range_of_keys_is_inclusive(keys: list[Any]) -> None:
     def check(m: Any) -> None:
         m.t[keys[1]] = 7
         for low, high in product(keys, keys):
-            assert m.order.keys(low, high) == sorted(key for key in m.t if low <= key <= high)
+            assert m.order.keys(low=low, high=high) == sorted(
+                key for key in m.t if low <= key <= high
+            )
             assert m.order.count(high=high) == sum(key <= high for key in m.t)
             assert m.order.get(low) == m.order[low].get() == m.t.get(low)
         assert not m.order[None]
@@ -125,7 +127,7 @@ def test_a_subscript_selects_a_prefix_of_tuple_keys(kind: Any, make: Any) -> Non
         assert m.order.get(("ab", 9, 2)) == 2
         page = m.order["ab"].page_items(limit=5)
         assert [key for key, _ in m.order["ab"].page_items(after=page.next).items] == keys[13:]
-        with pytest.raises(TypeError, match="its keys has another type"):
+        with pytest.raises(TypeError, match="int for its keys, which it sorts as str"):
             m.order[1].count()
         with pytest.raises(TypeError, match="fewer fields"):
             m.order["a", 1, 1, 1]

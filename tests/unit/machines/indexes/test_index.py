@@ -60,7 +60,7 @@ def test_an_index_agrees_with_sorting_the_table(small_steps: None) -> None:
         key, price = rng.choice("abcdefghij"), rng.choice([None, 1.0, 2.0, 3.0])
         match rng.randrange(4) if key in m.t else 0:
             case 0:
-                m.t[key] = Offer(rng.randrange(4), price)
+                m.t.set(key, Offer(rng.randrange(4), price), keep_expiry=False)
             case 1:
                 m.t[key].price = price
             case 2:
@@ -72,9 +72,9 @@ def test_an_index_agrees_with_sorting_the_table(small_steps: None) -> None:
         for _ in range(rng.randrange(4)):
             change(m)
         low, high, reverse = (rng.randrange(3), 2.0), rng.randrange(4), rng.random() < 0.5
-        found = m.order.keys(low, high, reverse=reverse), m.order.count(low, high)
+        found = m.order.keys(low=low, high=high, reverse=reverse), m.order.count(low=low, high=high)
         first = m.order.items(limit=2)
-        rows = sorted((one.row, one.price, key) for key, one in m.t.items() if one.price)
+        rows = sorted((one.row, one.price or 0, key) for key, one in m.t.items())
         keys = [row[2] for row in rows if low <= row and row[0] <= high]
         assert found == (keys[::-1] if reverse else keys, len(keys))
         assert first == [(row[2], m.t[row[2]]) for row in rows[:2]]
@@ -181,7 +181,7 @@ def test_a_unique_index_refuses_a_write_that_leaves_duplicates() -> None:
     run(lambda m: m.users.expire("b", 1))
     run.store.begin_read(run.store.now_ms + 1000)
     run(lambda m: m.users.update(f=User(email="x")))
-    assert run(lambda m: m.by_email.keys()) == ["f", "e"]
+    assert run(lambda m: m.by_email.keys()) == ["c", "d", "f", "e"]
     assert run(lambda m: [m.by_email.get(one) for one in ("y", "z", None)]) == [
         User(email="y"),
         None,
@@ -203,7 +203,11 @@ def test_duplicates_from_before_a_unique_index_can_still_be_edited() -> None:
 @pytest.mark.from_source
 def test_an_index_covers_the_elements_of_a_list(monkeypatch: pytest.MonkeyPatch) -> None:
     def found(m: Any) -> Any:
-        return m.by_tag.keys("red", "red"), m.by_tag.count(), m.by_item.keys("pen", "pen")
+        return (
+            m.by_tag.keys(low="red", high="red"),
+            m.by_tag.count(),
+            m.by_item.keys(low="pen", high="pen"),
+        )
 
     def change(m: Any) -> Any:
         m.users["a"].tags.remove("red")
@@ -333,7 +337,7 @@ def test_a_subscript_selects_equal_fields_and_finds_none() -> None:
     assert run(lambda m: m.by["acme"].keys(high="b")) == [3]
     assert run(lambda m: m.by["acme", "bo"].get().assignee) == "bo"
     assert run(lambda m: [bool(m.by[tenant]) for tenant in ("b", "c")]) == [True, False]
-    assert run(lambda m: m.by.keys("acme")) == [3, 0, 2]  # a bound, and no None
+    assert run(lambda m: m.by.keys(low="acme")) == [1, 3, 0, 2, 4]
     for mistake in (lambda m: m.by[1].keys(), lambda m: m.by["a", "b", "c"], lambda m: 1 in m.by):
         with pytest.raises(TypeError):
             run(mistake)
@@ -387,22 +391,27 @@ def test_a_property_keeps_addresses_unique_whatever_their_case() -> None:
     with pytest.raises(Duplicate, match="the key 7, in the index by_email") as caught:
         run(lambda m: setattr(m.t[8], "email", "al@X"))
     assert (caught.value.index, caught.value.key) == ("by_email", 7)
-    assert run(lambda m: (m.by_email.keys(), m.by_email["a", None].keys())) == ([7], [8, 9])
+    assert run(lambda m: (m.by_email.keys(), m.by_email["a", None].keys())) == ([8, 9, 7], [8, 9])
 
 
 @pytest.mark.parametrize("email", ["exit", "wrong type"])
-def test_a_property_that_fails_concerns_only_its_item(email: str, caplog: Any) -> None:
+def test_a_property_that_fails_stops_only_the_queries_that_could_find_its_item(email: str) -> None:
     old = Bench(desk())
     old(
         lambda m: m.t.update({1: Ticket(tenant="a", email=email), 2: Ticket(tenant="a", email="b")})
     )
-    run = Bench(desk(by=Index("t", "folded_email"), all=Index("t", "tenant")), before=old)
-    assert run(lambda m: (m.by.keys(), m.by[None].keys(), m.all.keys())) == ([2], [], [1, 2])
-    assert "an index leaves out m.t['1']" in caplog.text
+    both = Index("t", "tenant", "folded_email")
+    run = Bench(
+        desk(by=Index("t", "folded_email"), all=Index("t", "tenant"), both=both), before=old
+    )
+    assert run(lambda m: (m.all.keys(), m.both["b"].keys())) == ([1, 2], [])
+    for query in (lambda m: m.by.keys(), lambda m: m.both["a"].count()):
+        with pytest.raises(CommandError, match=r"would miss m.t\['1'\], for which Ticket.folded"):
+            run(query)
     run(lambda m: setattr(m.t[1], "assignee", "al"))
     with pytest.raises(CommandError, match=r"cannot index m.t\['2'\]: Ticket.folded_email failed"):
         run(lambda m: setattr(m.t[2], "email", email))
-    run(lambda m: setattr(m.t[1], "email", "a"))
+    assert run(lambda m: setattr(m.t[1], "email", "a") or m.by.keys()) == [1, 2]
     assert run(lambda m: m.by.keys()) == [1, 2]
 
 

@@ -118,6 +118,7 @@ class Depot(Machine):
         match rng.randrange(11) if key in self.parts else 0:
             case 0:
                 self.parts[key] = self.KIND(rank=number, place=Place(number % 3), tags=[number])
+                self.parts.expire(key, None)
             case 1:
                 del self.parts[key]
             case 2:

@@ -52,19 +52,6 @@ def test_an_old_entry_finds_what_it_found_then():
 
 
 @pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
-def test_a_lone_positional_bound_stays_a_range_and_warns_once(method, caplog):
-    def ask(*args, **kwargs):
-        return run(lambda m: getattr(m.by, method)(*args, **kwargs))
-
-    run = users()
-    wanted = ask(low="shop")
-    assert ask("shop", None) == ask("shop", high="zoo") == wanted and not caplog.text
-    assert ask("shop") == ask("shop") == wanted
-    (warning,) = caplog.messages
-    assert f"by[value].{method}()" in warning and f"by.{method}(low=value)" in warning
-
-
-@pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
 @pytest.mark.parametrize("side", ["low", "high"])
 def test_a_bound_that_cannot_narrow_the_range_is_refused(method, side):
     def ask(subscript, bound):
@@ -106,7 +93,7 @@ def test_a_bound_of_another_type_is_refused_in_the_write_that_adds_the_first_ite
         return m.by.keys(high="2022")
 
     run = Bench(machine({"t": dict[int, int]}, {"by": Index("t")}), level=LEVEL)
-    with pytest.raises(TypeError, match="has another type"):
+    with pytest.raises(TypeError, match="type str for its values, which it sorts as number"):
         run(add_and_ask)
 
 
@@ -154,10 +141,11 @@ def test_a_range_of_addresses_is_refused_and_its_advice_works():
     assert run(lambda m: m.by_number.count(low=int(low), high=int(high))) == 10
 
 
-def test_a_range_of_paths_goes_by_their_text_and_says_so(caplog):
+def test_a_range_of_paths_needs_a_bound_that_is_text():
     run = filled([*map(PurePosixPath, "abc")], by=Index("t"))
-    assert run(lambda m: m.by.keys(low=PurePosixPath("b"))) == [1, 2]
-    assert "sorts its values as text" in caplog.text
+    with pytest.raises(TypeError, match="pass the bound as a str"):
+        run(lambda m: m.by.keys(low=PurePosixPath("b")))
+    assert run(lambda m: m.by.keys(low="b")) == [1, 2]
 
 
 def with_unreadable(kind: Any, good: Any, bad: Any, index: Index[Any]) -> tuple[Bench, Any]:

@@ -35,15 +35,24 @@ class PlainTable(dict[Any, Any]):
 
     def __init__(self) -> None:
         self.left: dict[Any, float] = {}
+        # These two last for one write: the keys whose expiry it has stated, or has yet to state.
+        self.stated: Any = set()
+        self.unstated: Any = set()
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        if not (isinstance(value, dict) and self.get(key) is value):  # as in `|=`
-            self.left.pop(key, None)
+        if key in self.left:
+            self.unstated.add(key)
         super().__setitem__(key, value)
 
     def __delitem__(self, key: Any) -> None:
-        self.left.pop(key, None)
         super().__delitem__(key)
+        self.left.pop(key, None)
+        self.stated.discard(key)
+        self.unstated.discard(key)
+
+    def clear(self) -> None:
+        for key in [*self]:
+            del self[key]
 
     def __deepcopy__(self, memo: Any) -> PlainTable:
         made = PlainTable()
@@ -52,13 +61,17 @@ class PlainTable(dict[Any, Any]):
         return made
 
     def set(self, key: Any, value: Any, keep_expiry: bool) -> None:
-        if not (keep_expiry and key in self):
-            self.left.pop(key, None)
+        is_kept = keep_expiry and key in self
         super().__setitem__(key, value)
+        self.unstated.discard(key)
+        if not is_kept:
+            self.expire(key, None)
 
     def expire(self, key: Any, seconds: float | None) -> None:
         self.seconds_left(key)
         self.left.pop(key, None)
+        self.stated.add(key)
+        self.unstated.discard(key)
         if seconds is not None:
             self.left[key] = seconds
 
@@ -113,7 +126,7 @@ class PlainIndex:
             (fields[count:], key)
             for key, row in self._table.items()
             for fields in product(*(reach(row, path.split(".")) for path in self._index.fields))
-            if (fields[:count] == self._equal if count else all(fields))
+            if fields[:count] == self._equal
         )
 
     def keys(
@@ -134,17 +147,17 @@ class PlainIndex:
     def items(self, *bounds: Any, **options: Any) -> list[Any]:
         return [(key, self._table[key]) for key in self.keys(*bounds, **options)]
 
-    def count(self, *bounds: Any) -> int:
-        return len(self.keys(*bounds))
+    def count(self, **bounds: Any) -> int:
+        return len(self.keys(**bounds))
 
     def get(self, *value: Any) -> Any:
         if value and () in ranks(*value):  # None matches no item
             return None
         return next(iter(self.values(*value, *value)), None)
 
-    def page_items(self, *bounds: Any, limit: int, reverse: bool, where: Any = None) -> Page[Any]:
+    def page_items(self, limit: int, reverse: bool, where: Any = None, **bounds: Any) -> Page[Any]:
         """Everything on one page."""
-        items = self.items(*bounds, reverse=reverse)
+        items = self.items(**bounds, reverse=reverse)
         return Page([item for item in items if where is None or where(item[1])], None)
 
 
@@ -185,11 +198,15 @@ class Plain:
     def write(self, function: Callable[[Any], Any]) -> Any:
         """Run a function, and keep its changes unless it raises or breaks a rule."""
         m = self._with_indexes(apart(self._state))
+        rows = m.rows
         answer = function(m)
+        replaced = set() if m.rows is rows else rows.left.keys() & m.rows.keys()
+        if rows.unstated or m.rows.unstated or replaced - m.rows.stated:
+            raise CommandError("the write does not say what becomes of a deadline")
         if m.a is m.b:
             raise CommandError("two fields cannot be the same dict")
         for name, index in self._indexes.items():
-            fields = [entry[0] for entry in vars(m).pop(name).entries()]
+            fields = [entry[0] for entry in vars(m).pop(name).entries() if all(entry[0])]
             if index.unique and len(set(fields)) < len(fields):
                 raise Duplicate(name)
         self._state = m

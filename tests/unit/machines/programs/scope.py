@@ -114,12 +114,12 @@ def f1_of(row: Any) -> Any:
     return row["f1"] if isinstance(row, dict) else row.f1
 
 
-def pages(index: Any, *bounds: Any, **options: Any) -> list[Any]:
+def pages(index: Any, **options: Any) -> list[Any]:
     """The items on all pages of a query."""
-    page = index.page_items(*bounds, **options)
+    page = index.page_items(**options)
     found = [*page.items]
     while page.next is not None:
-        page = index.page_items(*bounds, after=page.next, **options)
+        page = index.page_items(after=page.next, **options)
         found += page.items
     return found
 

@@ -7,7 +7,7 @@ import threading
 from collections import Counter, defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
-from typing import Any
+from typing import Any, ClassVar
 
 import pytest
 
@@ -59,12 +59,27 @@ def test_a_constant_follows_the_code_and_may_have_any_type() -> None:
     assert later(lambda m: {name: getattr(m, name) for name in constants}) == constants
 
 
-def test_an_attribute_that_cannot_be_replicated_is_refused_unless_it_is_private() -> None:
+def test_a_write_cannot_set_an_attribute_that_is_not_replicated() -> None:
     run = Bench(Tickets)
     with pytest.raises(CommandError, match="annotate it in the class, as in last: datetime"):
         run.command("tickets.stamp")
-    assert [run.command("tickets.matches", text) for text in "ab"] == [1, 0]
-    assert run(lambda m: m._pattern) is None
+    with pytest.raises(CommandError, match=r"as in _pattern: list; for a cache, use functools"):
+        run(lambda m: setattr(m, "_pattern", [1]))
+
+
+def test_a_read_may_set_only_a_private_attribute_which_lasts_for_that_command() -> None:
+    def remember(self: Any, name: str, is_list: bool) -> str:
+        before = repr(getattr(self, name))
+        setattr(self, name, [1] if is_list else 1)
+        return f"{before} {getattr(self, name)}"
+
+    kind = machine({}, {"_seen": None, "seen": None, "remember": read(remember)})
+    with Cluster(kind, nodes=1) as cluster:
+        assert [cluster[kind].remember("_seen", True) for _ in "ab"] == ["None [1]"] * 2
+        with pytest.raises(CommandError, match="make it a @write"):
+            cluster[kind].remember("seen", False)
+        with pytest.raises(CommandError, match="not replicated"):
+            cluster[kind].remember("seen", True)
 
 
 def test_a_cache_lasts_for_one_command() -> None:
@@ -271,18 +286,27 @@ def test_a_machine_cannot_be_copied_or_set_up_in_init() -> None:
         Bench(machine({"n": int}, {"__init__": lambda self: setattr(self, "n", 1)}))
 
 
-def test_a_counter_that_is_set_through_the_class_is_logged(caplog) -> None:
+def test_only_a_command_may_not_set_an_unannotated_attribute_through_the_class() -> None:
     class Ferry(Machine):
         issued = 0
+        fee = 3
+        calls: ClassVar[int] = 0
 
         @write
-        def book(self) -> int:
-            Ferry.issued += 1
-            return self.issued
+        def book(self, is_wrong: bool) -> int:
+            Ferry.calls += 1
+            if is_wrong:
+                Ferry.issued += 1
+            else:
+                self.issued += 1
+            return self.issued * self.fee
 
     with Cluster(Ferry, nodes=1) as cluster:
-        assert [cluster[Ferry].book() for _ in range(2)] == [1, 2]
-    assert caplog.text.count("sets issued through the class") == 1
+        assert cluster[Ferry].book(False) == 3
+        with pytest.raises(CommandError, match=r"write self.issued = \.\.\., or annotate it with"):
+            cluster[Ferry].book(True)
+        Ferry.fee = 5
+        assert cluster[Ferry].book(False) == 10
 
 
 @pytest.mark.parametrize("mistake", ["peek", "fail"])

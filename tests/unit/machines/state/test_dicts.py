@@ -195,9 +195,7 @@ def test_a_loop_cannot_outlive_its_command() -> None:
 
 
 @pytest.mark.parametrize("keys", [iter, lambda table: (key for key, _ in table.items())])
-def test_a_loop_that_removes_keys_goes_on_and_warns_once(
-    keys: Any, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_loop_that_removes_keys_skips_them_and_the_new_ones(keys: Any) -> None:
     def sweep(m: Any) -> list[str]:
         m.a["z"], seen = 3, []
         for key in keys(m.a):
@@ -207,7 +205,6 @@ def test_a_loop_that_removes_keys_goes_on_and_warns_once(
         return seen
 
     assert filled()(sweep) == ["x", "z"]
-    assert caplog.text.count("m.a during a loop") == 1
 
 
 @pytest.mark.parametrize("key", [(1, 2), (-1, 0), (2**64, -(2**70)), ("null", 1), ('é"\\\n', "")])

@@ -1,4 +1,4 @@
-"""The author says whether an item keeps its expiry, and is asked to if the code does not."""
+"""The author says whether an item keeps its expiry, or the write is refused."""
 
 import operator
 from collections import Counter
@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import Table
+from pyraft_fast import Table, write
 from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
 
 
@@ -26,10 +27,10 @@ def expires(run: Bench) -> bool:
 
 @pytest.mark.parametrize("keep", [True, False])
 @pytest.mark.parametrize("value", [1, "pro", [1]])
-def test_set_does_what_it_says_without_a_warning(value, keep, caplog):
+def test_set_does_what_it_says(value, keep):
     run = expiring(value)
     run(lambda m: m.t.set("a", m.t["a"] * 2, keep_expiry=keep))
-    assert (run(lambda m: m.t["a"]), expires(run), caplog.text) == (value * 2, keep, "")
+    assert (run(lambda m: m.t["a"]), expires(run)) == (value * 2, keep)
 
 
 def test_a_new_item_does_not_get_the_deadline_of_one_that_has_expired():
@@ -59,41 +60,80 @@ def test_a_dict_that_was_assigned_to_the_field_has_set_too(keep):
         (date(2027, 1, 1), date(2027, 1, 2), True),
     ],
 )  # fmt: skip
-def test_a_plain_assignment_goes_by_the_type_and_warns_once(old, new, is_kept, caplog):
-    run = expiring(old)
-    for _ in range(2):
-        run(lambda m: (m.t.expire("a", 60), m.t["a"], m.t.update(a=new)))
-        assert expires(run) == is_kept
-    (warning,) = caplog.messages
-    assert f"write self.t.set(key, value, keep_expiry={is_kept})" in warning
+def test_a_plain_assignment_is_refused_but_keeps_its_guess_in_an_old_entry(old, new, is_kept):
+    def assign(m):
+        m.t["a"]
+        m.t["a"] = new
+
+    for level in (11, LEVEL):
+        run = expiring(old, level=level)
+        with pytest.raises(CommandError, match=r"write self.t.set\(key, value, keep_expiry=True"):
+            run(assign)
+        assert run(lambda m: m.t["a"]) == old and expires(run)
+
+    run.store.tracker.is_applying = True
+    with pytest.raises(CommandError, match="has a deadline"):
+        run.directly(assign)
+    run = expiring(old, level=11)
+    run.store.tracker.is_applying = True
+    run.directly(assign)
+    assert run(lambda m: m.t["a"]) == new and expires(run) == is_kept
 
 
-def test_an_assignment_without_a_read_removes_the_expiry_and_warns(caplog):
-    run = expiring(1)
-    run(lambda m: m.t.update(a=2))
-    assert not expires(run) and "will never expire" in caplog.text
+def test_an_assigned_item_seems_to_keep_its_deadline_until_the_write_is_refused():
+    def count(m):
+        m.t["a"] += 1
+        if m.t.seconds_left("a") is None:  # this would begin the window anew in every call
+            m.t.expire("a", 60)
+
+    with pytest.raises(CommandError, match="has a deadline"):
+        expiring(1)(count)
 
 
-@pytest.mark.parametrize("is_stated", [False, True])
-def test_a_filtered_copy_that_replaces_the_table_warns_of_lost_expiries(is_stated, caplog):
-    def drop_guests(m):
-        m.t = {key: user for key, user in m.t.items() if user != "guest"}
-        if is_stated:
-            m.t.set("a", "ann", keep_expiry=False)
+def test_a_dict_that_replaces_the_table_must_not_drop_deadlines():
+    def drop_guests(m, state=lambda table: None, prepare=lambda table: None):
+        kept = {key: user for key, user in m.t.items() if user != "guest"}
+        prepare(m.t)
+        m.t = kept
+        state(m.t)
 
     run = expiring("ann")
-    run(drop_guests)
+    with pytest.raises(CommandError, match=r"Remove items with del self.t\[key\]"):
+        run(drop_guests)
+    run(lambda m: drop_guests(m, state=lambda table: table.expire("a", 5)))
+    assert expires(run)
+    run(lambda m: drop_guests(m, prepare=lambda table: table.clear()))
     assert not expires(run)
-    assert ("will never expire" in caplog.text) != is_stated
+    expiring("guest")(drop_guests)
 
 
-def test_a_write_that_settles_the_expiry_itself_gets_no_warning(caplog):
+def test_a_write_that_settles_the_expiry_itself_is_not_refused():
     run = expiring(1)
     run(lambda m: (m.t.update(a=2, b=2), m.t.expire("a", 60)))
-    run(lambda m: (m.t.update(a=3), m.t.pop("a")))
+    run(lambda m: (m.t.update(a=3), m.t.pop("a"), m.t.update(a=4)))
+    assert not expires(run)
     run = expiring(1, Counter[str])
     run(lambda m: (m.t.update("aa"), m.t.subtract("a")))
-    assert expires(run) and not caplog.text
+    assert expires(run)
+    run.store.now_ms += 61_000
+    run(lambda m: operator.setitem(m.t, "a", 1))
+    assert not expires(run)
+
+
+def test_an_assignment_in_an_inner_call_that_is_undone_is_not_refused():
+    def fail(self) -> None:
+        self.t["a"] = 2
+        raise ValueError
+
+    def call(m):
+        with pytest.raises(ValueError):
+            m.other(type(m)).fail()
+        m.t["b"] = 3
+
+    run = Bench(machine({"t": Table[str, int]}, {"fail": write(fail)})).migrate()
+    run(lambda m: (m.t.update(a=1), m.t.expire("a", 60)))
+    run(call)
+    assert run(lambda m: m.t.copy()) == {"a": 1, "b": 3}
 
 
 @pytest.mark.parametrize(("level", "is_kept"), [(4, True), (6, True), (7, False)])
@@ -105,6 +145,7 @@ def test_a_write_that_every_node_runs_keeps_the_meaning_of_its_level(level, is_k
 
 
 def refill_and_add_again(m: Any, remove: Callable[[Any], object]) -> None:
+    m.t.clear()
     m.t = {"a": 1}
     m.t.expire("a", 5)
     remove(m.t)
@@ -128,11 +169,12 @@ def test_an_assigned_dict_forgets_the_expiry_of_a_removed_key(remove):
 
 
 @pytest.mark.parametrize("replace", [operator.ior, lambda table, items: table.update(items)])
-@pytest.mark.parametrize(("key", "is_kept"), [("a", False), ("b", True)])
-def test_an_assigned_dict_forgets_the_expiry_of_a_replaced_item(replace, key, is_kept):
+def test_an_assigned_dict_refuses_to_replace_an_item_that_expires(replace):
     run = expiring(0)
-    run(lambda m: refill_and_add_again(m, lambda table: replace(table, {key: 7})))
-    assert expires(run) == is_kept
+    run(lambda m: refill_and_add_again(m, lambda table: replace(table, {"b": 7})))
+    assert expires(run)
+    with pytest.raises(CommandError, match="has a deadline"):
+        run(lambda m: refill_and_add_again(m, lambda table: replace(table, {"a": 7})))
 
 
 @pytest.mark.parametrize(("level", "is_kept"), [(9, True), (10, False)])

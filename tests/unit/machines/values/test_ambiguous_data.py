@@ -64,11 +64,7 @@ def test_earlier_levels_store_nan_in_a_key_behind_a_quote(level):
     assert bench(lambda m: len(m.t)) == 1
 
 
-def in_table(table, items):
-    bench_of(table)(lambda m: m.t.update(items))
-
-
-@pytest.mark.parametrize("way", [sent, answered, in_table])
+@pytest.mark.parametrize("way", [sent, answered])
 def test_a_string_key_that_becomes_a_tuple_is_reported(way, caplog):
     mixed = dict[str | tuple[int, int], int]
     way(mixed, {"a": 1, (1, 2): 2})

@@ -13,6 +13,7 @@ from pydantic import HttpUrl, SecretStr, create_model
 from pydantic_core import core_schema
 
 from pyraft_fast._store.agreement import Agreement
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._feed.frozen import FrozenItems
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, sent, stored
@@ -154,9 +155,9 @@ Grade = Enum("Grade", {"TEXT": "1", "NUMBER": 1})
         (Grade, list(Grade)),
     ],
 )
-def test_keys_of_a_union_that_merge_are_reported(kind, keys, caplog):
-    bench_of(kind, int)(lambda m: m.t.update(dict.fromkeys(keys, 1)))
-    assert "of m.t will come back as" in caplog.text
+def test_keys_of_a_union_that_merge_are_refused(kind, keys):
+    with pytest.raises(CommandError, match=r"of m\.t would come back as"):
+        bench_of(kind, int)(lambda m: m.t.update(dict.fromkeys(keys, 1)))
 
 
 def test_keys_of_a_union_that_come_back_equal_are_not_reported(caplog):

@@ -116,7 +116,7 @@ def test_an_index_has_the_first_default_during_the_filling() -> None:
 
     run = half_filled(fields)
     for _ in "before", "after":
-        assert run(lambda m: [len(m.by.keys(name)) for name in ("EUR", "USD")]) == [1, 0]
+        assert run(lambda m: [len(m.by.keys(low=name)) for name in ("EUR", "USD")]) == [1, 0]
         run.migrate()
 
 
@@ -165,7 +165,7 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))
     values = run(lambda m: [*m.t.values()])
     assert values[1] == written
-    assert run(lambda m: m.by_id.keys(values[0].id, values[0].id)) == ["a"]
+    assert run(lambda m: m.by_id.keys(low=values[0].id, high=values[0].id)) == ["a"]
     assert run.migrate()(lambda m: ([*m.t.values()], m.t.is_incomplete)) == (values, False)
 
 

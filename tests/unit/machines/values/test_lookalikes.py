@@ -91,14 +91,22 @@ def test_a_record_that_would_lose_its_hash_is_refused():
         (str | tuple[int, int], "[1,2]", str),
     ],
 )
-def test_a_key_of_a_machines_dict_that_changes_is_reported_once(kind, key, exact, caplog):
-    for declared in kind, exact:
-        bench = Bench(machine({"t": dict[declared, int]})).migrate()
+def test_a_key_of_a_machines_dict_that_would_change_is_refused(kind, key, exact):
+    bench = Bench(machine({"t": dict[kind, int]})).migrate()
+    with pytest.raises(CommandError, match=r"of m\.t would come back as"):
         bench(lambda m: m.t.update({key: 1}))
-        bench(lambda m: m.t.update({key: 2}))
+    assert bench(lambda m: (key in m.t, len(m.t))) == (False, 0)
+
+    bench = Bench(machine({"t": dict[exact, int]})).migrate()
+    bench(lambda m: m.t.update({key: 2}))
     assert bench(lambda m: m.t.copy()) == {key: 2}
-    (message,) = caplog.messages
-    assert message.startswith(f"the key {key!r} of m.t will come back as")
+
+
+def test_a_key_does_not_find_the_item_of_one_with_the_same_text():
+    bench = Bench(machine({"t": dict[int | str, int]})).migrate()
+    bench(lambda m: m.t.update({"7": 1}))
+    with pytest.raises(CommandError, match=r"the key 7 of m\.t would come back as '7'"):
+        bench(lambda m: m.t.get(7))
 
 
 def test_a_stored_value_that_cannot_be_read_is_reported(caplog):

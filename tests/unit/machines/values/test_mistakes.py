@@ -5,7 +5,6 @@ from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
-from functools import cache
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
@@ -13,10 +12,9 @@ import pytest
 from msgspec import Struct, ValidationError
 from pydantic import BaseModel, ConfigDict, create_model
 
-from pyraft_fast import Index, Machine, Timers, write
+from pyraft_fast import Index, Timers, write
 from pyraft_fast._store.results import store_change
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
@@ -83,19 +81,6 @@ def test_such_an_attribute_may_have_any_type(default, value) -> None:
     run(lambda m: m.t.update(a=record(1)))
     with pytest.raises(CommandError, match=r"Record\.more would not be stored"):
         run(lambda m: setattr(m.t["a"], "more", value))
-
-
-@pytest.mark.parametrize("value", [deque(), Order("pen")])
-def test_a_machines_mutable_attribute_without_an_annotation_is_reported(value, caplog) -> None:
-    Bench(machine({}, {"recent": value}))
-    assert "recent would be lost: annotate it" in caplog.text
-
-
-def test_an_inherited_list_without_an_annotation_is_reported(caplog) -> None:
-    audited = type("Audited", (), {"history": [], "replaced": []})
-    Bench(type("Shop", (audited, machine({})), {"replaced": ()}))
-    assert "history would be lost: annotate it" in caplog.text
-    assert "replaced" not in caplog.text
 
 
 class Account(Struct):
@@ -203,14 +188,6 @@ def test_commands_whose_names_differ_only_in_case_are_refused() -> None:
         Bench(machine({"paid": int}, {"paid": 0, **commands}))
 
 
-def test_a_timer_whose_write_is_not_called_is_logged(caplog) -> None:
-    run = Bench(machine({"timers": Timers}, {"ring": write(lambda self: None)}))
-    run(lambda m: m.timers.after(5).ring())
-    run(lambda m: bool(m.timers.after(5)))
-    run(lambda m: bool(m.timers.after(5).ring))
-    assert caplog.text.count("no timer was set") == 2
-
-
 def test_a_condition_cannot_return_a_generator() -> None:
     with Cluster(kind := machine({"t": dict[str, int]}), nodes=1) as cluster:
         waiting = cluster.node.until(kind, lambda m: (n > 5 for n in m.t.values()), 1)
@@ -239,35 +216,6 @@ def test_a_timer_is_found_by_a_set_in_any_order() -> None:
     run = Bench(machine({"timers": Timers}, {"ring": write(lambda self: None)}))
     run(lambda m: m.timers.after(5, key=one).ring())
     assert run(lambda m: m.timers.cancel(other))
-
-
-def test_a_key_with_an_equality_of_its_own_is_logged(caplog) -> None:
-    own = make_dataclass("Who", [("id", int)], frozen=True, namespace={"__eq__": lambda *_: True})
-    Bench(machine({"t": dict[Seat, int]}))
-    assert not caplog.text
-    Bench(machine({"t": dict[own, int]}))
-    assert "ignores Who.__eq__" in caplog.text
-
-
-def test_a_subclass_that_loses_its_version_is_logged(caplog) -> None:
-    class Second(Machine, name="shop", version=2):
-        ring = write(lambda self: None)
-
-    class Derived(Second, name="shop"):
-        pass
-
-    shape_of(Derived)
-    assert "Derived states no version" in caplog.text
-
-
-@pytest.mark.parametrize("decorator", [cache, lambda method: lambda self: method(self)])
-def test_a_decorator_that_hides_a_command_is_logged(caplog, decorator) -> None:
-    def ring(self) -> None: ...
-
-    assert "ring" in shape_of(machine({}, {"ring": write(ring)})).methods
-    assert not caplog.text
-    shape_of(machine({}, {"ring": decorator(write(ring))}))
-    assert "M.ring is no command" in caplog.text
 
 
 @dataclass(frozen=True)
@@ -382,7 +330,7 @@ def test_a_stored_signaling_nan_does_not_stop_an_index() -> None:
     run.versions.executor.store(
         [store_change("m.t", {"odd": encode({"cents": 1, "price": "sNaN"})}, {}, ())]
     )
-    assert run(lambda m: m.by.keys(0, 5)) == ["sound"]
+    assert run(lambda m: m.by.keys(low=0, high=5)) == ["sound"]
 
 
 @pytest.mark.parametrize("kind", [tuple, list])

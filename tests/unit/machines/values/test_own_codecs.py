@@ -19,6 +19,7 @@ from typing_extensions import TypedDict
 from pyraft_fast import Stored, converts
 from pyraft_fast._store.rules import OWN_CODECS
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.strict_comparison import differences
@@ -261,6 +262,6 @@ def test_a_removed_field_gets_one_path_when_its_type_grows_large(web):
     assert [*release(web(10)[0], run).lineage.entry.removed] == ["t[].children[].note"]
 
 
-def test_a_path_that_spells_out_a_recursion_is_reported(web, caplog):
-    release(web(1)[0], drops=["t[].children[].note"])
-    assert "write 't[].note'" in caplog.text
+def test_a_path_that_spells_out_a_recursion_is_refused(web):
+    run = release(web(1)[0], drops=["t[].children[].note"])
+    assert "write 't[].note'" in refusal_of_machines(run.node.machines)

@@ -186,18 +186,19 @@ def by_loop(table: Any) -> Any:
         (str, "sent", " and paid", None),
     ],
 )
-def test_an_update_keeps_the_expiry_however_the_value_was_read(read, kind, value, more, left):
+def test_an_old_entry_keeps_the_expiry_however_the_value_was_read(read, kind, value, more, left):
     def update(m: Any) -> None:
         old = read(m.t)
         old += more
         m.t["a"] = old
 
-    run = Bench(machine({"t": Table[str, kind]}))
+    run = Bench(machine({"t": Table[str, kind]}), level=11)
     run(lambda m: (m.t.update(a=value), m.t.expire("a", 9)))
-    run(update)
-    assert run(lambda m: (m.t["a"], m.t.seconds_left("a"))) == (value + more, left)
-    run(lambda m: m.t.update(a=value))
-    assert run(lambda m: m.t.seconds_left("a")) is None
+    run.store.tracker.is_applying = True
+    run.directly(update)
+    assert run.directly(lambda m: (m.t["a"], m.t.seconds_left("a"))) == (value + more, left)
+    run.directly(lambda m: m.t.update(a=value))
+    assert run.directly(lambda m: m.t.seconds_left("a")) is None
 
 
 @pytest.mark.parametrize("seconds", [2**63 // 1000, 2**63, float("inf")])

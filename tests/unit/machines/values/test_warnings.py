@@ -13,9 +13,10 @@ from pydantic import BaseModel, HttpUrl, TypeAdapter
 from pydantic_core import core_schema
 
 from pyraft_fast import Index
+from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values.readback import FIRST_VALUES, SAMPLE_STRIDE, ReadBack
 from pyraft_fast.testing import Cluster
-from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.bench import machine
 from tests.unit.machines.values.ways import form_of, model, sent, stored
 
 URL = TypeAdapter(HttpUrl).validate_python("https://example.org/a")
@@ -191,10 +192,10 @@ def test_an_iterator_is_reported(caplog) -> None:
 
 
 @pytest.mark.parametrize("kind", [Moment, datetime])
-def test_an_index_that_sorts_times_as_text_is_reported(caplog, kind: Any) -> None:
+def test_an_index_that_sorts_times_as_text_is_refused(kind: Any) -> None:
     row = make_dataclass("Run", [("start", kind)])
-    Bench(machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")}))
-    assert caplog.text.count("Run.start: an index sorts") == (kind is Moment)
+    made = machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")})
+    assert ("M.by_start would sort" in refusal_of_machines([made])) == (kind is Moment)
 
 
 @pytest.mark.parametrize("is_test", [False, True])

@@ -174,13 +174,14 @@ def test_using_an_index_in_migrate_counts_as_walking_the_table() -> None:
         (set[int], {1}, lambda old: old.__ior__({2}), 9),
     ],
 )
-def test_an_item_that_is_read_and_then_replaced_no_longer_expires(
+def test_an_item_that_an_old_entry_reads_and_then_replaces_no_longer_expires(
     kind: Any, value: Any, change: Any, left: int | None
 ) -> None:
-    run = Bench(machine({"t": Table[str, kind]}))
+    run = Bench(machine({"t": Table[str, kind]}), level=11)
     run(lambda m: (m.t.update(a=value), m.t.expire("a", 9)))
-    run(lambda m: m.t.update(a=change(m.t["a"])))
-    assert run(lambda m: m.t.seconds_left("a")) == left
+    run.store.tracker.is_applying = True
+    run.directly(lambda m: m.t.update(a=change(m.t["a"])))
+    assert run.directly(lambda m: m.t.seconds_left("a")) == left
 
 
 @pytest.mark.parametrize("is_lazy", [False, True])

@@ -125,11 +125,9 @@ def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
     holding(account(), {"cents": 1, "rights": 7})
     record = account()
     holding(record, record(1))(lambda m: setattr(m.t["a"], "is_closed", True))
-    Bench(machine({"t": dict[Any, int]}))(lambda m: m.t.update({7: 1, 8: 2}))
     assert caplog.messages == [
         "Account does not declare 'rights', so that is not stored",
         "Account does not declare 'is_closed', so that is not stored",
-        "the key 7 of m.t will come back as '7': declare the keys' exact type",
     ]
 
 
@@ -459,7 +457,7 @@ def test_an_indexed_property_ignores_the_decimal_context_of_its_thread() -> None
     with localcontext() as context:
         context.prec = 2
         run(lambda m: m.t.update(a=Reading(Decimal("49.8"))))
-    assert run(lambda m: m.by_cost.count(Decimal(100))) == 0
+    assert run(lambda m: m.by_cost.count(low=Decimal(100))) == 0
 
 
 def timed(kind, body=(), since=0, **options):

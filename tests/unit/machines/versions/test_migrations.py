@@ -139,9 +139,12 @@ def test_each_item_is_converted_once_between_commands_and_restarts(level: int) -
 def test_an_index_follows_a_write_to_an_item_that_is_not_moved_yet() -> None:
     run = Bench(Second, before=filled())
     switch(run)
-    assert run(lambda m: m.by_price.keys(700, 701)) == ["s7"]
+    assert run(lambda m: m.by_price.keys(low=700, high=701)) == ["s7"]
     run(lambda m: setattr(m.places["s7"], "cents", 5))
-    assert run(lambda m: [m.by_price.keys(700, 701), m.by_price.keys(5, 6)]) == [[], ["s7"]]
+    assert run(lambda m: [m.by_price.keys(low=700, high=701), m.by_price.keys(low=5, high=6)]) == [
+        [],
+        ["s7"],
+    ]
 
 
 def test_a_caller_gets_its_own_meaning_or_is_refused() -> None:

@@ -1,0 +1,105 @@
+"""A query finds what a loop over its dict would, or says what is wrong with it."""
+
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+from pyraft_fast import Index, Machine, read
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast.errors import CommandError
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench
+
+ANN, BOB = UUID(int=1), UUID(int=2)
+NOON = datetime(2027, 5, 1, 12, tzinfo=UTC)
+
+
+@dataclass
+class Order:
+    customer: UUID
+    shipped: datetime | None
+
+    @property
+    def shipments(self) -> list[datetime]:
+        return [self.shipped] if self.shipped else []
+
+
+class Shop(Machine):
+    orders: dict[str, Order]
+    by_customer: Index[Order] = Index("orders", "customer", "shipped")
+    by_shipped: Index[Order] = Index("orders", "shipped")
+    only_shipped: Index[Order] = Index("orders", "shipments")
+    visits: dict[tuple[str, datetime], int]
+    by_visit: Index[int] = Index.by_key("visits")
+
+    @read
+    def of(self, customer: UUID) -> list[Order]:
+        return self.by_customer[customer]  # type: ignore[return-value]
+
+
+def shop(level: int = LEVEL, noon: datetime = NOON) -> Bench:
+    run = Bench(Shop, level=level)
+    orders = {"sent": Order(ANN, noon), "open": Order(ANN, None), "bob's": Order(BOB, None)}
+    run(lambda m: (m.orders.update(orders), m.visits.update({("ann", noon): 1})))
+    return run
+
+
+def test_an_item_with_none_is_missing_only_from_a_range_of_that_field() -> None:
+    run = shop()
+    assert run(lambda m: (m.by_customer.keys(), m.by_shipped.count())) == (
+        ["open", "sent", "bob's"],
+        3,
+    )
+    assert run(lambda m: m.by_customer.keys(low=BOB)) == ["bob's"]
+    assert run(lambda m: m.by_customer.get(BOB)) == Order(BOB, None)
+    for bound in ("low", "high"):
+        assert run(lambda m, bound=bound: m.by_shipped.keys(**{bound: NOON})) == ["sent"]
+    assert run(lambda m: m.only_shipped.keys()) == ["sent"]
+
+
+@pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
+def test_a_bound_needs_its_name(method: str) -> None:
+    with pytest.raises(TypeError, match=r"write by_customer\[value\].values\(\)"):
+        shop()(lambda m: getattr(m.by_customer, method)(ANN))
+
+
+def test_a_handlers_entry_of_level_11_keeps_its_results() -> None:
+    run = shop(11)
+    run.store.tracker.is_applying = True
+    found = run.directly(lambda m: [m.by_customer.keys(ANN), m.by_customer.keys(None, ANN)])
+    assert found == [["sent"], ["sent"]]
+    assert run.directly(lambda m: m.by_shipped.count(low=NOON.replace(tzinfo=None))) == 1
+    with pytest.raises(TypeError, match="over customer and shipped has another type"):
+        run.directly(lambda m: m.by_customer["ann"].count())
+
+
+@pytest.mark.parametrize(
+    ("query", "types"),
+    [
+        (lambda m: m.by_customer[str(ANN)].count(), "str for customer, .* UUID"),
+        (lambda m: m.by_customer[[ANN]].count(), "list for customer, .* UUID"),
+        (lambda m: m.by_customer[ANN].count(low=date.min), "date for shipped, .* datetime"),
+        (lambda m: m.by_shipped.count(high=datetime.max), "without a zone .* with a zone"),
+        (lambda m: m.only_shipped.count(low=datetime.min), "without a zone .* with a zone"),
+        (lambda m: m.by_visit["ann"].count(low=datetime.min), "without a zone .* with a zone"),
+    ],
+)
+def test_a_bound_of_another_type_is_told_both_types(query: Any, types: str) -> None:
+    with pytest.raises(TypeError, match=types):
+        shop()(query)
+
+
+def test_times_without_a_zone_can_be_compared_with_each_other() -> None:
+    noon = NOON.replace(tzinfo=None)
+    assert shop(noon=noon)(lambda m: m.by_shipped.keys(low=noon)) == ["sent"]
+
+
+def test_a_selection_is_no_answer() -> None:
+    with (
+        Cluster(Shop, nodes=1) as cluster,
+        pytest.raises((CommandError, TypeError), match="values"),
+    ):
+        cluster[Shop].of(ANN)
