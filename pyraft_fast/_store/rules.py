@@ -191,5 +191,8 @@ JOURNAL: Final = 12
 # does a machine's command that it calls, whose queries also find the items with a None.
 REFUSED_MISTAKES: Final = 12
 CATALOG_HISTORY: Final = 12  # the catalog has the migrations that have run, and all commands
+# A machine knows the parts of frozendicts, type variables and a TypedDict's extra items, and stores
+# a dict as a table however it is spelled. A write fails if a value would lose something.
+EXACT_TYPES: Final = 12
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string
 INNER_BOOLEANS: Final = 12  # True inside a list or dict is encoded as a boolean, and not as OK

@@ -39,7 +39,7 @@ def make_machine(
     fields = StoredFields(
         machine_name,
         transaction,
-        {**shape.fields, **shape.implicit},  # implicit fields have no annotation
+        {**shape.former_fields, **shape.implicit},  # implicit fields have no annotation
         shape.defaults,
     )
     tables = {

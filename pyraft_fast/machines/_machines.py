@@ -181,7 +181,7 @@ class Machines:
     def _add_commands(self, lineage: Lineage) -> None:
         """Put every command that any version of a machine has into the handler table."""
         releases = lineage.releases.values()
-        tables = [*lineage.newest.tables.values()]
+        tables = [*lineage.newest.declared_tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor, self._note_unknown)
             command.register()

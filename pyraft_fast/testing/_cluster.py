@@ -100,8 +100,8 @@ class Cluster:
         # that a script without a main guard does not run its test again. Otherwise it does nothing.
         stop_script()
 
-        # A real node checks only a sample of the values that it stores, by decoding them again and
-        # comparing. In tests we check them all.
+        # A real node checks only a sample of its answers, by decoding them again and comparing. In
+        # tests we check them all.
         ReadBack.checks_all = True
         if nodes < 1:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")

@@ -87,9 +87,9 @@ def values_of(kind: Any, overrides: Overrides = PLAIN) -> Strategy:
         return st.lists(values_of(parts[0] if parts else Any, overrides), max_size=SIZE_MAX).map(
             tuple
         )
-    if (origin or kind) is dict:
+    if (origin or kind) in (dict, frozendict):
         names, items = (values_of(part, overrides) for part in parts or (str, Any))
-        return st.dictionaries(names, items, max_size=SIZE_MAX)
+        return st.dictionaries(names, items, max_size=SIZE_MAX).map(origin or kind)
 
     if isinstance(kind, type) and issubclass(kind, Enum):
         return st.sampled_from([*kind])

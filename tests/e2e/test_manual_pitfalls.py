@@ -3,6 +3,7 @@
 import asyncio
 import textwrap
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -27,21 +28,22 @@ class WrongPassword(Exception):
 class Order(BaseModel):
     owner: str = ""
     state: str = "new"
-    attempts: int = 0
-    _attempts: int = 0
 
 
-class UserPatch(BaseModel):
-    name: str = ""
-    city: str = ""
+@dataclass
+class Bill:
+    prices: list[int]
+    discount: int = 0
+
+    def __post_init__(self) -> None:
+        self.total = sum(self.prices) - self.discount
 
 
 class Orders(Machine):
     orders: dict[str, Order]
     carts: dict[str, list[str]]
     failures: dict[str, int]
-    patches: dict[str, UserPatch]
-    pending: dict[str, dict[str, Any]]
+    bills: dict[str, Bill]
 
     @write
     def run(self, code: str, optimize: int = 0) -> Any:
@@ -49,7 +51,7 @@ class Orders(Machine):
         self.failures.setdefault("ann", 0)
         order = self.orders.setdefault("a", Order())
         names = {**globals(), "self": self, "order": order, "id": "a", "cents": 0}
-        names.update(items=["pen"], name="ann", patch=UserPatch(name="ann"))
+        names.update(items=["pen"], name="ann")
         source = "def body():\n" + textwrap.indent(code, "    ")
         exec(compile(source, "pitfalls.md", "exec", optimize=optimize), names)
         return names["body"]()
@@ -128,21 +130,11 @@ def test_an_exception_undoes_the_count_of_failures() -> None:
         assert cluster[Orders].run("return self.failures[name]") == 1
 
 
-def test_a_private_attribute_is_not_stored() -> None:
+def test_a_computed_attribute_of_a_new_record_is_computed_again() -> None:
     with Cluster(Orders) as cluster:
-        for code in halves("_attempts"):
+        for code, total in zip(halves("discount"), (30, 25), strict=True):
             cluster[Orders].run(code)
-        assert cluster[Orders].run("return [order._attempts, order.attempts]") == [0, 1]
-
-
-def test_a_stored_patch_forgets_which_fields_were_set() -> None:
-    wrong, right = halves("exclude_unset")
-    with Cluster(Orders) as cluster:
-        run = cluster[Orders].run
-        run(wrong.replace("pending", "patches"))
-        run(right)
-        assert "city" in run("return self.patches[id].model_dump(exclude_unset=True)")
-        assert UserPatch.model_validate(run("return self.pending[id]")).model_fields_set == {"name"}
+            assert cluster[Orders].run("return self.bills[id].total") == total
 
 
 def test_an_optimized_python_skips_only_the_assertion() -> None:

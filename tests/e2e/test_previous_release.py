@@ -7,6 +7,7 @@ import os
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 import redis
@@ -17,6 +18,8 @@ from tests.e2e.cluster import PATIENT, ROOT, Cluster, Node, eventually
 from tests.e2e.commands import ask, refusal
 from tests.e2e.released import CURRENT, Release, released
 from tests.e2e.writer import Writer
+from tests.stored.folders import connected
+from tests.stored.write import tell
 from tests.unit.machines.journal import Journal
 
 pytestmark = pytest.mark.timeout(600)  # a release may have to be built first
@@ -109,6 +112,48 @@ def test_nodes_of_both_releases_store_the_same(tmp_path: Path, level: int) -> No
             assert "[ERROR]" not in node.text()
             assert "other code" not in node.text()
         assert not writer.refusals("journal.note")
+    finally:
+        made.cleanup()
+
+
+def test_types_that_the_last_release_stores_differently_are_upgraded(tmp_path: Path) -> None:
+    """An aliased dict stays one value while both releases take writes, and then becomes a table."""
+    made = Cluster(tmp_path, 3, [str(ROOT / "tests/stored/programs/aliases.py")])
+    old, names = released(LEVEL_MIN), []
+
+    def add_on_each_node() -> None:
+        for node in made.nodes:
+            with connected(node) as connection:
+                for words in (["venue.add"], ["everywhere", "add"]):
+                    names.append(f"guest{len(names)}")
+                    assert connection.ask(*words, names[-1], "abcd") == len(names)
+
+    def answers(*words: str) -> list[Any]:
+        return [tell(node, [words])[0][1] for node in made.nodes]
+
+    try:
+        for node in made.nodes:
+            node.python, node.env = old
+        made.start("--digests", "all", *PATIENT)
+        add_on_each_node()
+        steps = [(node, CURRENT) for node in made.nodes]
+        for node, release in (*steps, (made.nodes[0], old), steps[0]):
+            restart(release, node)
+            made.wait_ready()
+            add_on_each_node()
+            for words in (["venue.rest"], ["venue.show", names[-2]], ["venue.show", names[-1]]):
+                assert len({*map(str, answers(*words))}) == 1
+
+        assert eventually(lambda: ask(made.nodes[0], "RAFT.UPGRADE")) == LEVEL
+        add_on_each_node()
+        with connected(made.nodes[1]) as connection:
+            connection.ask("venue.fill", 0)
+            eventually(lambda: connection.ask("venue.fill", 600) == len(names) + 1200)
+        for name in names:
+            assert {shown[0] for shown in answers("venue.show", name)} == {f"Seat(holder={name!r})"}
+        for node in made.nodes:
+            assert node.info()["raft_digests_differing"] == ""
+            assert "[ERROR]" not in node.text()
     finally:
         made.cleanup()
 

@@ -56,16 +56,16 @@ def samples_of(cls: Any) -> list[Any]:
     return found
 
 
-def spelled(value: Any, shows_set: bool = False) -> str:
+def spelled(value: Any) -> str:
     """All that a value holds, without the product's help. 1 may stand for 1.0, but not for True."""
     if isinstance(value, BaseModel):
-        given = sorted(value.model_fields_set) if shows_set else None
+        given = sorted(value.model_fields_set)
         parts = [vars(value), value.model_extra or {}, value.__pydantic_private__, given]
-        return type(value).__name__ + spelled(parts, shows_set)
+        return type(value).__name__ + spelled(parts)
     if isinstance(value, dict):
-        items = sorted(f"{key!r}: {spelled(item, shows_set)}" for key, item in value.items())
+        items = sorted(f"{key!r}: {spelled(item)}" for key, item in value.items())
     elif isinstance(value, list | tuple | Iterator):
-        items = [spelled(item, shows_set) for item in value]
+        items = [spelled(item) for item in value]
     else:
         return repr(int(value) if type(value) is float and value.is_integer() else value)
     name = "list" if isinstance(value, Iterator) else type(value).__name__
@@ -75,7 +75,7 @@ def spelled(value: Any, shows_set: bool = False) -> str:
 def box_of(cls: Any) -> Any:
     def put(self, key: int, value) -> str:
         self.items[key] = value
-        return spelled(value, shows_set=True)
+        return spelled(value)
 
     def look(self, key: int) -> str:
         return spelled(self.items[key])
@@ -93,7 +93,7 @@ def changes_in(cls: Any) -> list[tuple[str, str]]:
     box = box_of(cls)
     with Cluster(box, nodes=1) as cluster:
         came = [cluster[box].put(*pair) for pair in enumerate(samples_of(cls))]
-        went = [spelled(value, shows_set=True) for value in samples_of(cls)]
+        went = [spelled(value) for value in samples_of(cls)]
         cluster.restart()
         for key, value in enumerate(samples_of(cls)):
             calls = cluster[box]

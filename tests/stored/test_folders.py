@@ -13,7 +13,7 @@ import pytest
 
 from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from tests import ROOT
-from tests.e2e.cluster import Node
+from tests.e2e.cluster import Node, eventually
 from tests.e2e.groups.nodes import free_ports
 from tests.stored.conversions import converted
 from tests.stored.folders import (
@@ -30,7 +30,7 @@ from tests.stored.releases import COMMITS
 from tests.support.samples import IS_LONG
 
 # `make test` opens these, and every release's single node.
-QUICK: Final = {"three-05", "migration-04", "archive-05"}
+QUICK: Final = {"three-05", "migration-04", "archive-05", "aliases-11"}
 QUICK_RESTARTS: Final = {"node-03"}  # each start takes over a second
 
 
@@ -99,11 +99,38 @@ def test_every_release_has_a_stored_node() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", stored("node", "groups", "migration", "deadlines", "handlers", "values")
+    "name", stored("node", "groups", "migration", "deadlines", "handlers", "values", "aliases")
 )
 def test_killed_node_has_its_data(folder: Opened) -> None:
     folder.start(*folder.nodes)
     folder.check()
+
+
+@pytest.mark.parametrize("name", ["aliases-11"])
+def test_the_types_of_release_0_11_become_exact_at_level_12(folder: Opened) -> None:
+    (node,) = folder.nodes
+    folder.start(node)
+    with connected(node) as connection:
+        ask = connection.ask
+        before = {name: ask("venue.show", name) for name in ("ann", "bob", "cy")}
+        rest = ask("venue.rest")
+        assert ask("RAFT.UPGRADE") in ("OK", LEVEL)
+        eventually(lambda: ask("venue.fill", 0) and ask("venue.fill", 600) == 1203, what=node.text)
+
+        assert ask("venue.rest") == rest
+        for name, shown in before.items():
+            shown[2] = "Decimal('9.50')"  # in place of its text
+            assert ask("venue.show", name) == shown
+        assert "tuple would come back as a list" in ask("venue.note", "ann")["error"]
+        assert ask("everywhere", "edit", "ann") is None
+        edited = ask("venue.show", "ann")
+        assert "'left': Seat(holder='ann')" in edited[1]
+        assert edited[4] == "{'name': 'ann', 'maths': 14}"
+
+    kill(node)
+    folder.start(node)
+    assert not differences(node, [(["venue.show", "ann"], edited), (["venue.rest"], rest)])
+    assert "[ERROR]" not in node.text()
 
 
 @pytest.mark.parametrize("name", stored("three"))

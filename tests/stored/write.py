@@ -413,6 +413,24 @@ def values(writer: Writer) -> None:
     writer.finish(node, reads, [*writes, ["specimens.check"]], questions)
 
 
+def aliases(writer: Writer) -> None:
+    """The types that release 0.11 stores in its own way, in a snapshot and in the log."""
+    (node,) = writer.begin("aliases.py")
+
+    def fill(name: str, *caller: str) -> list[Words]:
+        calls = [["add", name, "abcd"], ["edit", name], ["note", name]]
+        return [[*caller, *call] if caller else [f"venue.{call[0]}", *call[1:]] for call in calls]
+
+    tell(node, fill("ann"))
+    snapshot(writer, node)
+    tell(node, [*fill("bob"), *fill("cy", "everywhere")])
+    questions = [["venue.rest"], *(["venue.show", name] for name in ("ann", "bob", "cy", "di"))]
+    reads = writer.read(node, questions)
+    writer.kill_and_save(node)
+    writer.start(node)
+    writer.finish(node, reads, fill("di", "everywhere"), questions)
+
+
 def converted_values(writer: Writer) -> None:
     cases = [*map(conversions.case, range(3000))]
     found = conversions.converted(cases, writer.python, writer.path)
@@ -432,6 +450,7 @@ KINDS: Final[dict[str, tuple[Callable[[Writer], None], Iterable[int]]]] = {
     "deadlines": (deadlines, [8]),
     "handlers": (handlers, [9]),
     "values": (values, [8]),
+    "aliases": (aliases, [11]),
     "conversions": (converted_values, [5]),
 }
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
+from enum import Enum
 from typing import Any, Final
 
 from pyraft_fast._native._entry_level import entry_allows
@@ -54,11 +55,14 @@ def _decimal(word: str) -> Decimal:
 
 
 class Argument:
-    """A parameter of a handler. Its `kind` is str, bytes, bool, int, float or Decimal."""
+    """A parameter of a handler. Its `kind` is str, bytes, bool, int, float, Decimal or an enum."""
 
     def __init__(self, name: str, kind: type) -> None:
         self.name = name
         self.kind = kind
+        self.members: dict[str, Enum] = {}  # of an enum, by the word for their value
+        if issubclass(kind, Enum):
+            self.members = {word_of(member.value): member for member in kind.__members__.values()}
 
     def parse(self, word: str) -> object:
         """Raises CommandError."""
@@ -67,6 +71,11 @@ class Argument:
             return word
         if kind is bytes:
             return raw(word)
+        if self.members:
+            if word not in self.members:
+                choices = ", ".join(self.members)
+                raise CommandError(f"{self.name} must be one of {choices:.200}, not {word[:40]!r}")
+            return self.members[word]
         if kind is bool:
             if word.lower() not in BOOLEANS:
                 raise CommandError(f"{self.name} must be 1, 0, true or false, not {word[:40]!r}")
@@ -109,6 +118,7 @@ class TypedCall:
                 raise arity_error(str(words[0]).lower())
             word = words[at + 1]
             if type(word) is not str:  # it comes from `request`
+                word = word.value if argument.members and isinstance(word, Enum) else word
                 is_boolean = type(word) is bool and argument.kind is bool
                 word = str(word) if is_boolean else word_of(word)
             values.append(argument.parse(word))

@@ -9,10 +9,22 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, replace
 from decimal import Decimal
+from enum import Enum, EnumType, Flag
 from functools import partial
 from inspect import Parameter
 from types import NoneType, SimpleNamespace
-from typing import Annotated, Any, Final, TypeAliasType, Union, get_args, get_origin, get_type_hints
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    NewType,
+    TypeAliasType,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.handlers.arguments import Argument, TypedCall
@@ -47,8 +59,8 @@ def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     """Make a command of a function that changes data. It runs on every node.
 
     Its first parameter is the node. The others are the command's arguments, each a `Key`, `str`,
-    `bytes`, `bool`, `int`, `float` or `Decimal`. They may have defaults, and end with `*args`.
-    For a `bool`, clients send 1, 0, `true` or `false`.
+    `bytes`, `bool`, `int`, `float`, `Decimal` or enum, or an alias of one. They may have defaults,
+    and end with `*args`. Clients send an enum's value, and 1, 0, `true` or `false` for a `bool`.
 
     It should return plain data. A `Decimal`, date or `UUID` reaches clients as text, and other web
     workers get it that way too. `True` and `False` are sent as OK and 0. Inside a list or dict,
@@ -179,13 +191,34 @@ def _parameters_of(function: Function) -> list[Parameter]:
 
 
 def _plain_type(hint: Any) -> Any:
-    """The type behind aliases from `type` statements, without `| None`."""
+    """The type behind aliases and NewTypes, without `| None`."""
     if isinstance(hint, TypeAliasType):
         return _plain_type(hint.__value__)
+    if isinstance(hint, NewType):
+        return _plain_type(hint.__supertype__)
+    if isinstance(alias := get_origin(hint), TypeAliasType):  # as in `Maybe[int]`
+        given = dict(zip(alias.__type_params__, get_args(hint), strict=False))
+        value = alias.__value__
+        args = tuple(given.get(one, one) for one in getattr(value, "__parameters__", ()))
+        return _plain_type(value[args] if args else given.get(value, value))
     if get_origin(hint) is Union:
         choices = [choice for choice in get_args(hint) if choice is not NoneType]
         return _plain_type(choices[0]) if len(choices) == 1 else hint
     return hint
+
+
+def _is_plain_enum(hint: Any) -> bool:
+    """Whether a type is an enum whose members all have a word of their own."""
+    if not isinstance(hint, EnumType) or issubclass(hint, Flag):
+        return False
+    return {type(member.value) for member in cast(Any, hint)} in ({str}, {int})
+
+
+def _title_of(kind: type) -> str:
+    """A type's text in the checksum. An enum's has its members, since they decide the arguments."""
+    if issubclass(kind, Enum):
+        return repr({name: member.value for name, member in kind.__members__.items()})
+    return kind.__name__
 
 
 def _is_required(parameter: Parameter) -> bool:
@@ -215,14 +248,14 @@ class HandlerSignature:
             raise self._error(f"{name} is passed by keyword, but a command has only positions")
         kind, is_key = self._type_of(parameter)
         has_value = not (_is_required(parameter) or default is None)
-        if has_value and (is_key or not isinstance(default, KINDS)):
+        if has_value and (is_key or not isinstance(default, (*KINDS, kind))):
             raise self._error(f"{name} cannot have the default {default!r}; use None")
         if has_value and kind is str and not isinstance(default, str):
             raise self._error(f"{name} would be a str; write {name}: {type(default).__name__}")
 
         if is_key:
             self._key_positions.append(position)
-        self.parameters.append((kind.__name__, is_key, default if has_value else None))
+        self.parameters.append((_title_of(kind), is_key, default if has_value else None))
         if parameter.kind is Parameter.VAR_POSITIONAL:
             self.more = Argument(name, kind)
             self.syntax.append(f"[{name} ...]")
@@ -235,7 +268,7 @@ class HandlerSignature:
             self.syntax.append(f"[{name}]")
 
     def _type_of(self, parameter: Parameter) -> tuple[type, bool]:
-        """One of `KINDS`, and whether it is a key."""
+        """One of `KINDS` or an enum, and whether it is a key."""
         if parameter.annotation is Parameter.empty:
             if parameter.name == "words" and parameter.kind in POSITIONAL:
                 raise self._error("it gets its arguments one by one, so name them, or write *words")
@@ -250,10 +283,10 @@ class HandlerSignature:
 
         if hint == Key:
             return str, True
-        if hint not in KINDS:
+        if hint not in KINDS and not _is_plain_enum(hint):
             raise self._error(
-                f"{parameter.name} must be a raft.Key, str, bytes, bool, int, float or Decimal; "
-                "for other types, write a machine"
+                f"{parameter.name} must be a raft.Key, str, bytes, bool, int, float or Decimal, "
+                "or an enum of strings or integers; for other types, write a machine"
             )
         return hint, False
 

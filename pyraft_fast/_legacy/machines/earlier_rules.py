@@ -10,6 +10,7 @@ from pyraft_fast._legacy.machines.expiry import keeps_expiry
 from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lacks_varying
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast._legacy.machines.level9_codecs import level9_type
+from pyraft_fast._legacy.machines.level11_codecs import level11_type
 from pyraft_fast._store.rules import EXACT_CLASSES, OWN_CODECS, REFUSED_MISTAKES, STATED_EXPIRY
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.store_view import StoreView
@@ -30,7 +31,10 @@ def rules_of(level: int) -> MachineRules:
 
 
 class Level11Rules(MachineRules):
-    """Guesses what an assignment means for a deadline, as release 0.11 does."""
+    """Stores values, and guesses what an assignment means for a deadline, as release 0.11 does."""
+
+    def writer_of(self, form: ValueType) -> ValueType:
+        return level11_type(form)
 
     def overrule_expiry(self, table: StoredDict, name: str, value: object) -> bool | None:
         return None if table.transaction.refuses_mistakes() else keeps_expiry(table, name, value)

@@ -5,7 +5,6 @@ It leaves whatever msgspec does not know to pydantic, including containers and q
 
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from enum import Enum
 from functools import partial
 from typing import Any, get_args, get_origin
@@ -19,6 +18,7 @@ from pyraft_fast._legacy.machines.level9_codecs import (
     level9_type,
     rebuilt,
 )
+from pyraft_fast._legacy.machines.level11_codecs import defaults_for
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values import models, record_classes
@@ -26,8 +26,7 @@ from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, Scalar
 from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.hooks import rebuilder
 from pyraft_fast.machines._values.opaque import Opaque
-from pyraft_fast.machines._values.plain import encode
-from pyraft_fast.machines._values.purpose import TRY_STORE, Purpose
+from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.machines._values.rare_codecs import Deque
 from pyraft_fast.machines._values.times import real_class
 from pyraft_fast.machines._values.value_type import ValueType
@@ -58,7 +57,7 @@ class FormerBuilder(Level9Builder):
             if origin.__name__ == "JsonValue":
                 return Resolved(Any, ())
             return self.resolve(origin.__value__[args] if args else origin.__value__)
-        inner = unwrapped(hint)
+        inner = unwrapped(hint, fills_all=False)
         return Resolved(real_class(hint), ()) if inner is hint else self.resolve(inner)
 
     def collection(self, cls: type, item: Codec) -> Codec:
@@ -100,22 +99,13 @@ def former_type(form: ValueType) -> ValueType:
 def former_shape(shape: Shape) -> Shape:
     """A class with those codecs for all its types."""
     fields = {name: former_type(form) for name, form in shape.fields.items()}
-    defaults = dict(shape.defaults)
-    for name, stored in shape.defaults.items():
-        if fields[name] is not shape.fields[name] and not fields[name].is_simple:
-            # That release would not start. pydantic has a RuntimeError for a quoted name.
-            with suppress(msgspec.ValidationError, TypeError, RuntimeError):
-                default = shape.fields[name].fetch(stored)
-                defaults[name] = encode(
-                    fields[name].root.lower(default, TRY_STORE)
-                )  # it never warns
     return shape._replace(
         tables={
             name: (former_type(keys), former_type(values))
             for name, (keys, values) in shape.tables.items()
         },
         fields=fields,
-        defaults=defaults,
+        defaults=defaults_for(shape, fields),
         methods={name: method.with_types(former_type) for name, method in shape.methods.items()},
         converters={
             name: step._replace(old=former_type(step.old))

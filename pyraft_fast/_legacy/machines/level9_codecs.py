@@ -14,6 +14,8 @@ to repeat these mistakes:
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
+from pyraft_fast._legacy.machines.level11_codecs import Level11Builder, level11_type
+from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.method import Parameter
 from pyraft_fast.machines._values.arguments import intake_of, reading
 from pyraft_fast.machines._values.building.tree import TreeBuilder
@@ -40,7 +42,7 @@ class Level9Tagged(Tagged):
         return type(back) is not type(value), is_unequal, changed
 
 
-class Level9Builder(TreeBuilder):
+class Level9Builder(Level11Builder):
     """Builds the codecs of that release."""
 
     tagged_codec: type[Tagged] = Level9Tagged
@@ -58,7 +60,7 @@ class Level9ValueType(ValueType):
 
 def level9_type(form: ValueType) -> ValueType:
     """A type as release 0.9 has it."""
-    return _rebuilt_once(form) if form.traits.differs_at_level_9 else form
+    return _rebuilt_once(form) if form.traits.differs_at_level_9 else level11_type(form)
 
 
 def with_old_nan_check(keys: ValueType) -> ValueType:
@@ -76,7 +78,10 @@ def with_old_unions(command: str, parameter: Parameter) -> Parameter:
 
 def _rebuilt_once(form: ValueType) -> ValueType:
     if form.traits not in _TYPES:
-        _TYPES[form.traits] = rebuilt(form, Level9Builder)
+        try:
+            _TYPES[form.traits] = rebuilt(form, Level9Builder)
+        except ConfigError:  # that release cannot have stored this type
+            return form
     return _TYPES[form.traits]
 
 

@@ -15,12 +15,17 @@ from pyraft_fast._legacy.machines.level9_codecs import (
     with_old_nan_check,
     with_old_unions,
 )
+from pyraft_fast._legacy.machines.level11_codecs import (
+    level11_parameter,
+    level11_shape,
+    level11_type,
+)
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
 from pyraft_fast._store.agreement import LEVEL_MIN
-from pyraft_fast._store.rules import COMPUTED_WRITES, EXACT_CLASSES, OWN_CODECS
+from pyraft_fast._store.rules import COMPUTED_WRITES, EXACT_CLASSES, EXACT_TYPES, OWN_CODECS
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter
@@ -30,6 +35,7 @@ from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_command
 from pyraft_fast.machines._state.containers import PausedTtlTable
+from pyraft_fast.machines._state.keys import has_several_spellings
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import reading
@@ -75,6 +81,7 @@ class EarlierLevels:
     level_of = staticmethod(level_of)
     former_codes = staticmethod(former_codes)
     former_shape = staticmethod(former_shape)
+    level11_shape = staticmethod(level11_shape)
     apply_step = staticmethod(steps.apply_step)
     resume_conversion = staticmethod(conversion.resume_conversion)
     finish_conversion = staticmethod(steps.finish_conversion)
@@ -102,6 +109,10 @@ class EarlierLevels:
         """Choose the parts for a level."""
         self._restoring.close()
         lineages = [*self._lineages.values()]
+        for lineage in lineages:
+            lineage.follow_level()
+        if EXACT_CLASSES <= level < EXACT_TYPES:
+            self._use_level11_codecs(lineages)
         if rules.AGREEMENTS <= level < EXACT_CLASSES:
             self._use_codecs(lineages, former_type if level < OWN_CODECS else level9_type)
         for lineage, _, method, run in self._commands:
@@ -133,6 +144,25 @@ class EarlierLevels:
                 self._adapt_machine(release.machine, lineage, level, resets)
         for command in self._commands:
             self._adapt_command(*command, level)
+
+    def _use_level11_codecs(self, lineages: list[Lineage]) -> None:
+        """Store, read arguments and answer as release 0.11 does."""
+        for lineage in lineages:
+            for release in lineage.releases.values():
+                fields = release.machine._fields
+                codecs = {name: level11_type(form) for name, form in fields.forms.items()}
+                self._replace(fields, codecs=codecs)
+                for table in release.tables.values():
+                    keys = level11_type(table.key_form)
+                    if not has_several_spellings(keys):
+                        self._replace(table, spellings=None)
+                    self._replace(table, key_form=keys, value_codec=level11_type(table.form))
+        for _, _, method, run in self._commands:
+            self._replace(run, form=level11_type(method.answer))
+            if any(form.differs_at_level_11 for form in method.forms):
+                reader = partial(_level11_reader, self._note_unknown, method)
+                readers = [*map(reader, method.parameters)]
+                self._replace(run, readers=readers, more=method.more and reader(method.more))
 
     def _use_codecs(self, lineages: list[Lineage], old: Callable[[ValueType], ValueType]) -> None:
         """Store and answer as an earlier release does, and read arguments as release 0.9 does."""
@@ -283,7 +313,14 @@ def _defaults(shape: Shape, codecs: dict[str, Level4ValueType]) -> dict[str, Any
 def _level9_reader(
     note_unknown: Callable[..., None], method: Method, parameter: Parameter
 ) -> Callable[..., Any]:
+    parameter = level11_parameter(method.name, parameter)
     return parser_of(method, with_old_unions(method.name, parameter), note_unknown)
+
+
+def _level11_reader(
+    note_unknown: Callable[..., None], method: Method, parameter: Parameter
+) -> Callable[..., Any]:
+    return parser_of(method, level11_parameter(method.name, parameter), note_unknown)
 
 
 def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any]:

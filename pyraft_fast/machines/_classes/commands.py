@@ -22,9 +22,13 @@ from pyraft_fast.machines._classes.compatibility import (
 from pyraft_fast.machines._classes.machine import Command, Machine
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.mistakes import check_synchronous
-from pyraft_fast.machines._classes.type_hints import hint_with_stored, hints_of
+from pyraft_fast.machines._classes.type_hints import (
+    hint_with_stored,
+    hints_of,
+    unsent_default,
+    without_marker,
+)
 from pyraft_fast.machines._values.arguments import intake_of, reading
-from pyraft_fast.machines._values.hints import bind
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -100,8 +104,7 @@ class _SignatureReader:
     def __init__(
         self, machine_class: type[Machine], attribute: str, function: Callable[..., Any], name: str
     ) -> None:
-        self._class = machine_class
-        self._attribute = attribute
+        self._member = machine_class, attribute  # which fills in a generic base's variables
         self._function = function
         self._name = name
         self._scope = function, machine_class  # where to look up quoted names
@@ -133,14 +136,19 @@ class _SignatureReader:
             raise ConfigError(f"{self._name}: annotate the type of {name!r}, as in {name}: str")
 
         where = f"{self._name}: {name}"
-        hint = self._bare[name]
-        annotated = self._bound(self._annotated[name])
+        annotated = self._annotated[name]
         unmarked, stored = split(annotated)
         if stored is not None and stored.missing is UNSET:  # the builder refuses `missing`
             annotated = unmarked
-        # The form also keeps `hint` as it is written, with its type variables, as its `declared`.
+        marker = unsent_default(declared.default)
         form = ValueType(
-            self._bound(hint), where, hint, annotated, is_argument=True, scope=self._scope
+            without_marker(self._bare[name], marker),
+            where,
+            without_marker(annotated, marker),
+            is_argument=True,
+            scope=self._scope,
+            member=self._member,
+            unsent_default=marker,
         )
         return Parameter(
             name=name,
@@ -154,7 +162,7 @@ class _SignatureReader:
     def answer_value_type(self) -> ValueType:
         """Return the form of the answers, which is that of Any if they have no annotation."""
         hint = hint_with_stored(self._function, "return", self._bare.get("return", Any), self._name)
-        return ValueType(self._bound(hint), f"{self._name}, its answer", scope=self._scope)
+        return ValueType(hint, f"{self._name}, its answer", scope=self._scope, member=self._member)
 
     def caller_signature(self) -> inspect.Signature:
         """Return the signature without `self`, and with types in place of quoted annotations."""
@@ -171,7 +179,3 @@ class _SignatureReader:
             for name, parameter in self._signature.parameters.items()
             if parameter.kind is parameter.KEYWORD_ONLY
         )
-
-    def _bound(self, hint: Any) -> Any:
-        """Fill in the type variables, if the command comes from a generic base class."""
-        return bind(hint, self._class, self._attribute)

@@ -38,6 +38,7 @@ from pyraft_fast._base.limits import NAME_LENGTH_MAX
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.converts import converts as converts
+from pyraft_fast.machines._state.aliased_tables import AliasedTable
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
 from pyraft_fast.machines._state.fields import Field, StoredFields
@@ -333,7 +334,9 @@ class Machine:
         if type(field) is Field:
             self._fields.set_field(field.name, value)
             return
-        if isinstance(self.__dict__.get(name), Table):
+        if type(field) is AliasedTable and field.is_one_value(self):
+            field.__set__(self, value)
+        elif isinstance(self.__dict__.get(name), Table):
             self.__assign_table(name, value)
         elif hasattr(type(self), name):
             # A write stores this if it is a field without an annotation, such as `count = 0`. It

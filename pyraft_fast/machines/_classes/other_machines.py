@@ -129,7 +129,8 @@ def _checked(parameter: Parameter, value: Any) -> Any:
 
     If that changes nothing, the caller's own object is returned, as in an ordinary Python call.
     """
-    checked = parameter.parse_python(parameter.form.plain(value))
-    # `Any` declares no class to rebuild, so there `checked` is only the value's plain data.
-    is_same = parameter.form.kind is Any or (type(checked) is type(value) and checked == value)
+    # `Any` declares no class to rebuild, so the object itself is passed on, and loses nothing.
+    is_untyped = parameter.form.kind is Any
+    checked = parameter.parse_python(parameter.form.plain(value, not is_untyped))
+    is_same = is_untyped or (type(checked) is type(value) and checked == value)
     return value if is_same else checked

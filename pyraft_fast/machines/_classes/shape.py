@@ -68,6 +68,11 @@ class Shape(NamedTuple):
     # The reasons for which no node may serve the class. Tools can still read its data.
     mistakes: list[str]
 
+    # The `Final` fields. Until one is assigned, it has the value in the class, and no recorded one.
+    constants: frozenset[str]
+    # The single values of release 0.11. They are the `fields`, and the tables behind an alias.
+    former_fields: dict[str, ValueType]
+
     def attribute(self, field: str) -> str:
         """A field's name in the class."""
         return self.stated.get(field, field)
@@ -209,6 +214,8 @@ def _inspect(machine_class: type[Machine]) -> Shape:
         stated=state.renamed,
         drops=drops,
         mistakes=mistakes + state.mistakes,
+        constants=frozenset(state.constants),
+        former_fields=state.former_values,
     )
 
 

@@ -13,29 +13,35 @@ import inspect
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import msgspec
+from msgspec.inspect import AnyType
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Machine
 from pyraft_fast.machines._classes.timer_table import firing
 from pyraft_fast.machines._classes.timers import Timer, Timers
-from pyraft_fast.machines._classes.type_hints import field_form
+from pyraft_fast.machines._classes.type_hints import field_form, form_of_part, resolved_field
 from pyraft_fast.machines._indexes.index import Index
+from pyraft_fast.machines._state.aliased_tables import AliasedTable
 from pyraft_fast.machines._state.attributes import ImplicitField
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable, PausedTtlTable
 from pyraft_fast.machines._state.fields import Field
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._values.codecs import ItemsCodec, MapCodec
+from pyraft_fast.machines._values.building.tree import PlainDataBuilder
+from pyraft_fast.machines._values.codecs import Choice, ItemsCodec, MapCodec
 from pyraft_fast.machines._values.constraints import check_of
+from pyraft_fast.machines._values.hints import Resolved
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.places import spellings_of
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.rare_codecs import factory_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
+from pyraft_fast.machines._values.traits.keys import KeyTraits
 from pyraft_fast.machines._values.value_type import ValueType
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
@@ -52,7 +58,7 @@ class StateFields:
 
         # By attribute.
         self.stored_names: dict[str, str] = {}
-        self.descriptors: dict[str, Field] = {}  # those to install in the class
+        self.descriptors: dict[str, Field | AliasedTable] = {}  # those to install in the class
 
         # By stored name.
         self.renamed: dict[str, str] = {}  # the attributes with a `Stored(name=...)`
@@ -61,11 +67,15 @@ class StateFields:
         self.timer_writes: dict[str, Command[Any, Any, Any]] = {}
         self.single_values: dict[str, ValueType] = {}
         self.defaults: dict[str, Any] = {}  # encoded
+        self.constants: set[str] = set()  # the `Final` fields, which follow their class's value
+        # The single values of release 0.11, in their order. They include each aliased dict.
+        self.former_values: dict[str, ValueType] = {}
         self.empties: set[str] = set()  # the collections that declare no default
         self.mistakes: list[str] = []  # declarations that would have no effect
 
         if machine_class.machine_version:
-            self.single_values[VERSION] = ValueType(int, machine_class.__name__)
+            form = ValueType(int, machine_class.__name__)
+            self.single_values[VERSION] = self.former_values[VERSION] = form
 
     def add(self, attribute: str, hint: Any, annotated: Any) -> None:
         """Add a field. `hint` is its bare type, and `annotated` its type with the metadata."""
@@ -88,27 +98,57 @@ class StateFields:
         if stored is not None and stored.missing is not msgspec.UNSET:
             default = stored.missing
 
-        origin = get_origin(hint)
-        if Index in (hint, origin):
+        resolved = resolved_field(self._class, attribute, annotated)
+        origin = get_origin(resolved.hint) or resolved.hint
+        if origin is Index:
             raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
-        if Timers in (hint, origin):
+        if origin is Timers:
             if default is not NO_DEFAULT:
                 raise ConfigError(f"{where}: timers need no default; set them in a write")
-            self.tables[name] = ValueType(str, where), ValueType(Timer, where)
+            timers = ValueType(Timer, where, new_builder=PlainDataBuilder)
+            self.tables[name] = ValueType(str, where), timers
             self.timer_writes[name] = Command(
                 firing(attribute), is_write=True, waits=False, is_internal=True
             )
-        elif hint in DICTS or origin in DICTS:
+        elif (get_origin(hint) or hint) in DICTS:
             if default is not NO_DEFAULT and default:
                 raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
             keys, values = _table_forms(self._class, attribute, hint, annotated)
             self.tables[name] = keys, values
-            self.table_classes[name] = _table_class(where, origin or hint, default, values)
-            self.mistakes += _ignored_declarations(where, annotated, origin or hint, default, keys)
+            self.table_classes[name] = _table_class(where, origin, default, values)
+            self.mistakes += _ignored_declarations(where, annotated, origin, default, keys)
+        elif origin in (Table, Leases):
+            self._add_aliased_table(name, where, annotated, resolved, default)
         else:
-            self.single_values[name] = field_form(self._class, attribute, hint, annotated, where)
+            form = field_form(self._class, attribute, hint, annotated, where)
+            self.former_values[name] = form
+            if origin in DICTS and _is_like_table(form):
+                # One that cannot be a table, as with a default that has items, stays one value.
+                with suppress(ConfigError):
+                    self._add_aliased_table(name, where, annotated, resolved, default)
+                    self.descriptors[attribute] = AliasedTable(name, attribute, default)
+                    return
+            self.single_values[name] = form
             self.descriptors[attribute] = Field(name, default)
             self._add_default(where, name, default)
+            if Final in (hint, get_origin(hint)):
+                self.constants.add(name)
+
+    def _add_aliased_table(
+        self, name: str, where: str, annotated: Any, resolved: Resolved, default: Any
+    ) -> None:
+        """Add a dict that is declared through an alias, a type variable or `Final`."""
+        if default is not NO_DEFAULT and default:
+            raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
+        key, value = _item_types(resolved.hint)
+        keys = form_of_part(key, f"{where}, its keys", resolved.scope)
+        values = form_of_part(value, where, resolved.scope)
+        _check_keys(keys, where)
+        origin = get_origin(resolved.hint) or resolved.hint
+        for mistake in _ignored_declarations(where, annotated, origin, default, keys):
+            raise ConfigError(mistake)
+        self.table_classes[name] = _table_class(where, origin, default, values)
+        self.tables[name] = keys, values
 
     def _add_default(self, where: str, name: str, default: Any) -> None:
         """Encode a field's default. A collection without one begins empty."""
@@ -137,6 +177,8 @@ class StateFields:
         rest = path[len(attribute) :]
         if name in self.tables and rest.startswith("[]") and "." in rest:
             self._drop_inside(self.tables[name][1], f"{attribute}[]", rest[2:])
+            if name in self.former_values:
+                self._drop_inside(self.former_values[name], attribute, rest)
         elif name in self.single_values and "." in rest:
             self._drop_inside(self.single_values[name], attribute, rest)
         elif rest:
@@ -168,16 +210,31 @@ def _table_forms(
     if get_origin(annotated) is Annotated:
         annotated = get_args(annotated)[0]
 
-    # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
-    implied_value = int if Counter in (hint, get_origin(hint)) else Any
-    bare_types = [*(get_args(hint) or [str]), implied_value]
-    annotated_types = [*(get_args(annotated) or [str]), implied_value]
+    bare_types, annotated_types = _item_types(hint), _item_types(annotated)
     keys = field_form(
         machine_class, attribute, bare_types[0], annotated_types[0], f"{where}, its keys"
     )
     values = field_form(machine_class, attribute, bare_types[1], annotated_types[1], where)
     _check_keys(keys, where)
     return keys, values
+
+
+def _item_types(hint: Any) -> list[Any]:
+    """The types of a dict's keys and values."""
+    # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
+    implied_value = int if Counter in (hint, get_origin(hint)) else Any
+    return [*(get_args(hint) or [str]), implied_value][:2]
+
+
+def _is_like_table(form: ValueType) -> bool:
+    """Whether a table could do all that a dict does which is stored as one value of this form.
+
+    A table has no constraints as a whole, and cannot tell the key 7 from "7".
+    """
+    if not isinstance(form.root, MapCodec) or isinstance(form.root.key, Choice):
+        return False
+    keys = KeyTraits(form.root.key)
+    return not (keys.has_mixed_scalars or AnyType in keys.scalar_types)
 
 
 def _check_keys(keys: ValueType, where: str) -> None:
@@ -249,4 +306,4 @@ def _default(machine_class: type[Machine], name: str) -> Any:
     """A field's default, or NO_DEFAULT."""
     value = inspect.getattr_static(machine_class, name, NO_DEFAULT)
     # If a base class has been inspected already, a descriptor has taken the default's place.
-    return value.default if isinstance(value, Field | ImplicitField) else value
+    return value.default if isinstance(value, Field | ImplicitField | AliasedTable) else value

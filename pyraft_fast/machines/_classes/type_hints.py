@@ -4,11 +4,24 @@ Each annotation is read twice: as a bare *hint*, such as `int`, and *annotated* 
 such as `Annotated[int, Gt(0)]`. Throughout, `where` names the annotation's place for errors.
 """
 
-from typing import Any, get_type_hints
+from types import EllipsisType, SimpleNamespace
+from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
+
+from msgspec import UnsetType
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._values.hints import bind, scope_of
+from pyraft_fast.machines._values.constraints import annotate
+from pyraft_fast.machines._values.hints import (
+    Resolved,
+    Scope,
+    bind,
+    resolve,
+    scope_of,
+    underlying,
+    without_metadata,
+)
+from pyraft_fast.machines._values.models import missing
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -37,10 +50,50 @@ def field_form(
 ) -> ValueType:
     """Return the form of a field, or of its keys or values. Raises ConfigError.
 
-    The field may be inherited. So `bind` fills in the type variables of a generic base class, and
-    the scope says where to look up quoted names.
+    The field may be inherited. So the class fills in the type variables of a generic base, and the
+    scope says where to look up quoted names.
     """
-    bound_hint = bind(hint, machine_class, attribute)
-    bound_annotated = bind(annotated, machine_class, attribute)
     scope = scope_of(machine_class, attribute)
-    return ValueType(bound_hint, where, hint, bound_annotated, scope=scope)
+    return ValueType(hint, where, annotated, scope=scope, member=(machine_class, attribute))
+
+
+def resolved_field(machine_class: type[Machine], attribute: str, annotated: Any) -> Resolved:
+    """Return the type that a field's annotation stands for, behind its aliases and variables.
+
+    Metadata around that type are left out. Those inside it stay.
+    """
+    bound = bind(annotated, machine_class, attribute)
+    resolved = resolve(bound, scope_of(machine_class, attribute))
+    while get_origin(resolved.hint) is Annotated:
+        resolved = resolve(without_metadata(resolved.hint), resolved.scope)
+    return resolved
+
+
+def form_of_part(annotated: Any, where: str, scope: Scope) -> ValueType:
+    """Return the form of a type that was found inside a `resolved_field`. Raises ConfigError."""
+    holder: Any = SimpleNamespace(__annotations__={"bare": annotated})
+    try:
+        bare = get_type_hints(holder)["bare"]
+    except NameError:  # only the scope knows a quoted name in it
+        bare = annotated
+    return ValueType(bare, where, annotated, scope=scope)
+
+
+def unsent_default(default: Any) -> Any:
+    """Return a parameter's default if it only marks an absent argument, and otherwise None."""
+    is_marker = isinstance(default, sentinel | UnsetType | EllipsisType) or type(default) is object
+    return default if is_marker else None
+
+
+def without_marker(hint: Any, marker: Any) -> Any:
+    """Return a parameter's type without its `unsent_default`: `str` for `str | KEEP`."""
+    if not isinstance(marker, sentinel) or marker is missing():  # pydantic's has a codec
+        return hint
+    inner = underlying(hint)
+    first, *rest = get_args(inner) or [None]
+    if get_origin(inner) is Annotated:
+        return annotate(without_marker(first, marker), rest)
+    if get_origin(inner) is not Union:
+        return hint
+    others = tuple(without_marker(arg, marker) for arg in get_args(inner) if arg is not marker)
+    return hint if others == get_args(inner) else Union[others]  # noqa: UP007

@@ -25,6 +25,7 @@ import msgspec
 from pyraft_fast._commands.fingerprint import is_program, mark_intended, package
 from pyraft_fast.errors import SURELY_NOT, HandlerError, RaftException, ReplyError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._values.purpose import ENCODE, STORE
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._failures import (
     CODE,
@@ -205,7 +206,9 @@ def _with_text(error: RaftException, line: str, message: str) -> Any:
 def pack_object(value: Any) -> list[str]:
     """Encode an exception's attribute, such as an enum or a record, as module, class and value."""
     kind: Any = type(value)
-    return [kind.__module__, kind.__qualname__, b64encode(_form_of(kind).keep(value)).decode()]
+    # Unlike `keep`, this lets a loss pass, since the alternative is to leave the attribute out.
+    encoded = _form_of(kind).encoded(value, None, STORE, ENCODE)
+    return [kind.__module__, kind.__qualname__, b64encode(encoded).decode()]
 
 
 def unpack_object(packed: list[str], script: str = "") -> Any:

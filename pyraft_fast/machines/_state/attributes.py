@@ -82,7 +82,8 @@ def _type_of(name: str, default: object) -> ValueType | None:
         form = ValueType(type(default), name)
     except ConfigError:
         return None
-    return form if form.is_frozen else None
+    # A bare frozendict holds `Any`, and so is not known to be frozen.
+    return form if form.is_frozen or type(default) is frozendict else None
 
 
 def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:

@@ -19,7 +19,7 @@ cdef class StoredFields(StoreView):
     cdef public dict forms
     cdef public dict defaults
     cdef public dict codecs, attributes
-    cdef public object default_of
+    cdef public object default_of, whole_tables
     cdef set _long_fields
 
     @cython.locals(form=ValueType)

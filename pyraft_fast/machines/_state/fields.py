@@ -4,7 +4,7 @@ They share one store, in which each is an item under the field's name. `self.rev
 descriptor in the class, which passes each access on to the machine's `StoredFields`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 from pyraft_fast.machines._state.store_view import GONE, StoreView
@@ -53,6 +53,8 @@ class StoredFields(StoreView):
         self.attributes: dict[str, str] = {}
         # This is an attribute so that `_legacy` can replace it together with `codecs`.
         self.default_of: Callable[[str], Any] = self._default_of
+        # The aliased dicts that are still stored here, each as one value. `_versions` sets this.
+        self.whole_tables: Collection[str] = ()
         self._long_fields: set[str] = set()  # the fields whose growth we have warned about
 
     def warn_growing(self, name: str, value: Any) -> None:

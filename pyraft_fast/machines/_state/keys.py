@@ -10,7 +10,6 @@ there, to arrive at the same names.
 """
 
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Any, Final, get_args, get_origin
 
 import msgspec
@@ -22,6 +21,7 @@ from pyraft_fast.machines._state.migrate_signals import Misread
 from pyraft_fast.machines._state.spellings import Spellings
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.losses import Loss
 from pyraft_fast.machines._values.purpose import LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.standard_values import standard
 from pyraft_fast.machines._values.value_type import ValueType
@@ -40,7 +40,7 @@ class KeyedView(StoreView):
         self.has_str_keys = key_form.kind is str  # the keys are their own names
         self.may_change_keys = _may_change_keys(key_form)
         # If equal keys can have different names, this finds the name that is in use.
-        self.spellings = Spellings(self) if _has_several_spellings(key_form) else None
+        self.spellings = Spellings(self) if has_several_spellings(key_form) else None
 
         # Keys such as (user, article) are common enough to have a fast path, straight to JSON.
         self.plain_parts = _plain_parts(key_form)
@@ -77,7 +77,7 @@ class KeyedView(StoreView):
         name = key_form.name(key)
 
         if key_form.classes and not key_form.root.fits(key):
-            self._warn_other_class(key)
+            self._refuse_other_class(key)
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
@@ -131,10 +131,14 @@ class KeyedView(StoreView):
         name = self._plain_name = encoded.decode("utf-8")
         return name
 
-    def _warn_other_class(self, key: Any) -> None:
-        """Run a key through its codec, which warns if it only looks like the declared record."""
-        with suppress(msgspec.ValidationError, TypeError, ValueError):
-            self.key_form.plain(key, False)
+    def _refuse_other_class(self, key: Any) -> None:
+        """Raise TypeError for a key that only looks like the declared record."""
+        try:
+            self.key_form.plain(key)
+        except Loss:
+            raise
+        except (msgspec.ValidationError, TypeError, ValueError):  # fmt: skip
+            pass  # no item has such a key, and `check_new_key` refuses it
 
     def _refuse_changed_key(self, key: Any, name: str) -> None:
         try:
@@ -250,7 +254,7 @@ class KeyedView(StoreView):
         return get_untracked(self.data, name) is not None
 
 
-def _has_several_spellings(key_form: ValueType) -> bool:
+def has_several_spellings(key_form: ValueType) -> bool:
     """Whether equal keys of this type may be stored under different names."""
     traits = key_form.traits
     return (

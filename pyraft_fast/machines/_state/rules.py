@@ -65,6 +65,8 @@ class MachineRules:
         self.records_history = level >= rules.CATALOG_HISTORY
         # Even a command that every node runs fails for a likely mistake.
         self.refuses_mistakes = level >= rules.REFUSED_MISTAKES
+        # A dict behind an alias may be a table, and a `Final` field follows its class.
+        self.has_exact_types = level >= rules.EXACT_TYPES
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -14,7 +14,7 @@ Each such pass is given a `Purpose`, whose flags say where the value goes and ho
 checked. Start reading at `value_type`, through which other packages use all this.
 
     the interface         value_type, conversions/
-    building the graph    building/, hints, constraints, limits
+    building the graph    building/, hints, known_types, constraints, limits
     record classes        records, record_classes, record_checks, hooks
     the codecs            codecs/, rare_codecs, tagged, pseudo_scalar, members, two_formats
     their helpers         purpose, plain, standard_values, times, iterators
@@ -22,15 +22,15 @@ checked. Start reading at `value_type`, through which other packages use all thi
                           pydantic_internals
     facts about a type    traits/, places, immutable, fingerprinted
     classes that change   stored, unknown_fields, rewriting, walk, enum_translation, enum_fallbacks
-    reporting losses      readback, differences, undeclared_attributes, equality, notices, growth,
-                          messages
+    finding losses        losses, readback, differences, undeclared_attributes, equality, notices,
+                          growth, messages
     calls                 arguments, answer
     a machine's dicts     table, dict_views (here, because codecs must recognize them)
 
 These rules always hold:
 
-1. A value comes back unchanged, or the operation that would lose data is refused. Where existing
-   programs may rely on the loss, we warn instead.
+1. A value comes back whole, or the operation that would lose data is refused. A type that we have
+   not decided on is refused at the start.
 2. Stored bytes stay readable. During a rolling upgrade, the older release must also read those
    that the newer one writes. "Release 0.8" and the like name releases of pyraft-fast; a release
    without a number is one of the user's program.

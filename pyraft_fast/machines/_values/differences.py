@@ -5,8 +5,8 @@ attributes that are not fields. But a value may become its declared type if that
 1 may come back as 1.0, and a dict as the dataclass with the same fields.
 
 Throughout, `given` is the program's value, and `back` is the result of encoding and decoding it.
-`readback` turns the differences into warnings, and a tagged union uses them to choose the
-alternative that loses least.
+`losses` and `readback` turn the differences into refusals and warnings. A tagged union uses them to
+choose the alternative that loses least.
 """
 
 import inspect
@@ -44,7 +44,6 @@ class Change(Enum):
     ZONE = auto()
     KEY = auto()  # a dict has lost it
     ATTRIBUTE = auto()  # it is no field, and is lost or reset
-    FIELDS_SET = auto()  # of a pydantic model
 
 
 class Difference(NamedTuple):
@@ -64,15 +63,13 @@ class Comparison:
 
     `differences` lists the inner values that have changed. `attributes` has the attributes of the
     records in `given` that are not fields. `conversions` has the pairs of classes of which one
-    became the other. With `counts_set`, which is for arguments, models must also agree on
-    `model_fields_set`.
+    became the other.
     """
 
-    def __init__(self, given: Any, back: Any, counts_set: bool = False) -> None:
+    def __init__(self, given: Any, back: Any) -> None:
         self.differences: list[Difference] = []
         self.attributes: dict[Owner, list[Any]] = {}
         self.conversions: set[tuple[type, type]] = set()  # of classes, even if nothing is lost
-        self._counts_set = counts_set
         self._seen: dict[int, Any] = {}  # by id; holding an object keeps its id from being reused
         self._fields: dict[int, Any] = {}  # the objects in fields, once all of them are compared
         self._undeclared: list[Difference] = []  # candidates, which may turn out to be alike
@@ -121,6 +118,8 @@ class Comparison:
             self._compare_entries(given, back, owner)
         elif isinstance(given, (*SEQUENCES, set, frozenset)):
             self._compare_items(given, back, owner)
+            if getattr(given, "__dict__", None):  # as in a subclass of a named tuple
+                self._collect_undeclared(given, back)
         else:
             self._compare_scalars(given, back, owner)
 
@@ -167,9 +166,6 @@ class Comparison:
     def _compare_with_record(self, given: Any, record: Any) -> None:
         """Compare a dict, a tuple or another class's instance with the record that it became."""
         cls = type(record)
-        if self._counts_set and isinstance(given, dict) and models.is_validated(cls):
-            return  # pydantic parses a dict in an argument, and is meant to change it
-
         fields = [*records.list_fields(cls)]
         if isinstance(given, SEQUENCES):
             names = [field.name for field in fields]
@@ -211,13 +207,13 @@ class Comparison:
                 self._compare(item, other, (cls, name))
         if is_model and given.model_extra:
             self._compare(given.model_extra, back.model_extra or {}, (cls, "model_extra"))
-        if is_model and self._counts_set and given.model_fields_set != back.model_fields_set:
-            self._note(Change.FIELDS_SET, (cls, "model_fields_set"), given, back)
+        self._collect_undeclared(given, back)
 
+    def _collect_undeclared(self, given: Any, back: Any) -> None:
         ours, theirs = undeclared_attributes(given), undeclared_attributes(back)
         for name in ours | theirs:
             pair = ours.get(name, ABSENT), theirs.get(name, ABSENT)
-            self._undeclared.append(Difference(Change.ATTRIBUTE, (cls, name), *pair))
+            self._undeclared.append(Difference(Change.ATTRIBUTE, (type(given), name), *pair))
 
     def _compare_entries(self, given: Mapping[Any, Any], back: Any, owner: Owner) -> None:
         if not self._is_new(given):

@@ -26,7 +26,7 @@ def decoder_of(value_type: ValueType) -> Any:
     This module asks only whether there is one. `_legacy` also checks and loads values with it at
     the earliest levels, so `strict` decides which values those levels accept, and must not change.
     """
-    with contextlib.suppress(TypeError):
+    with contextlib.suppress(TypeError, AssertionError):  # the second is for a class with `*Ts`
         if not value_type.traits.is_unknown_to_msgspec:
             return msgspec.msgpack.Decoder(
                 value_type.kind, strict=not value_type.traits.has_sets

@@ -1,8 +1,12 @@
 """Resolves annotations: quoted names, aliases, type variables, and qualifiers such as `Final`.
 
 The type decides the stored bytes, so `resolve` must give the same result in every release.
+
+Release 0.11 takes some type variables for `Any`: those with a default or constraints, in the bases
+of a TypedDict, and in a generic pydantic model. Without `fills_all`, these functions do the same.
 """
 
+import operator
 import sys
 import types
 from annotationlib import Format, get_annotations
@@ -15,13 +19,19 @@ from typing import (
     ForwardRef,
     Literal,
     NamedTuple,
+    Never,
+    NoExtraItems,
+    NoReturn,
     TypeVar,
+    TypeVarTuple,
     Union,
     get_args,
     get_origin,
     get_type_hints,
+    is_typeddict,
 )
 
+from pyraft_fast.machines._values.pydantic_internals import open_variables_of
 from pyraft_fast.machines._values.times import real_class
 
 # The classes, functions and aliases in whose modules a name is looked up, nearest first.
@@ -43,17 +53,17 @@ class Resolved(NamedTuple):
     was_generic_alias: bool = False
 
 
-def resolve(hint: Any, scope: Scope = ()) -> Resolved:
+def resolve(hint: Any, scope: Scope = (), fills_all: bool = True) -> Resolved:
     """Follow an annotation to the type that it stands for. An undefined name stays as it is."""
     origin = get_origin(hint) or hint
     if isinstance(hint, str | ForwardRef):
         named = _evaluated(hint, scope)
         if not isinstance(named, str | ForwardRef):
-            return resolve(named, scope)._replace(was_text=True)
+            return resolve(named, scope, fills_all)._replace(was_text=True)
     elif is_alias(origin):
-        return _expanded(origin, get_args(hint), (origin, *scope))
-    elif (inner := unwrapped(hint)) is not hint:
-        return resolve(inner, scope)
+        return _expanded(origin, get_args(hint), (origin, *scope), fills_all)
+    elif (inner := unwrapped(hint, fills_all)) is not hint:
+        return resolve(inner, scope, fills_all)
     # In a user's test, freezegun may have replaced `datetime` and `date`. We need the real classes.
     return Resolved(real_class(hint), scope)
 
@@ -68,10 +78,13 @@ def is_alias(hint: Any) -> bool:
     return type(hint).__name__ == "TypeAliasType"
 
 
-def unwrapped(hint: Any) -> Any:
+def unwrapped(hint: Any, fills_all: bool) -> Any:
     """The type inside a type variable, a NewType or a qualifier. Others are returned unchanged."""
-    # A variable's default is ignored, since existing data were stored without regard to it.
     if isinstance(hint, TypeVar):
+        if fills_all and hint.has_default():
+            return hint.__default__
+        if fills_all and hint.__constraints__:
+            return Union[hint.__constraints__]  # noqa: UP007 - `|` refuses quoted names
         return hint.__bound__ or Any
     if hasattr(hint, "__supertype__"):
         return hint.__supertype__
@@ -85,13 +98,13 @@ def without_metadata(hint: Any) -> Any:
     return get_args(hint)[0] if get_origin(hint) is Annotated else hint
 
 
-def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
+def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope, fills_all: bool) -> Resolved:
     """Resolve an alias with its arguments. With `type Row[T] = list[T]`, `Row[int]` is a list."""
     if alias.__name__ == "JsonValue":  # pydantic's, which is plain data
         return Resolved(Any, scope)
     value = alias.__value__
     if not args:
-        return resolve(value, scope)
+        return resolve(value, scope, fills_all)
 
     if isinstance(value, str):
         value = _evaluated(value, scope)
@@ -100,11 +113,11 @@ def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
         given = dict(zip(variables, args, strict=False))
         for variable in variables[len(args) :]:
             if variable.has_default():
-                given[variable] = _substitute(variable.__default__, given)
-        value = _substitute(value, given)
+                given[variable] = _substitute(variable.__default__, given, fills_all)
+        value = _substitute(value, given, fills_all)
     else:  # only Python knows how to spread the arguments over a `*Ts`
         value = value[args]
-    return resolve(value, scope)._replace(was_generic_alias=True)
+    return resolve(value, scope, fills_all)._replace(was_generic_alias=True)
 
 
 def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
@@ -180,37 +193,97 @@ def _is_quoted(hint: Any) -> bool:
     return isinstance(without_metadata(hint), str | ForwardRef)
 
 
-def bind(hint: Any, owner: Any, name: str) -> Any:
+def bind(hint: Any, owner: Any, name: str, fills_all: bool = True) -> Any:
     """The type of attribute `name` in `owner`, with the type variables that `owner` fills in.
 
     With `class Prices(Store[Decimal])`, the `dict[str, T]` of Store becomes `dict[str, Decimal]`.
     """
-    bindings = dict(_bindings_of(owner))
+    bindings = dict(_bindings_of(owner, fills_all))
+    cls = get_origin(owner) or owner
+    if fills_all and is_typeddict(cls):
+        return _substitute(hint, bindings.get(_declaring_base(cls, name), {}), fills_all)
 
     # The first class with that name may only assign a default, while a base has the annotation and
     # its variables. So we go through all of them.
-    for cls in (get_origin(owner) or owner).__mro__:
-        if name in vars(cls) or name in annotated_names(cls):
-            hint = _substitute(hint, bindings.get(cls, {}))
+    for base in cls.__mro__:
+        if name in vars(base) or name in annotated_names(base):
+            hint = _substitute(hint, bindings.get(base, {}), fills_all)
     return hint
 
 
-def _bindings_of(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
+def typed_dict_bases(cls: Any) -> list[Any]:
+    """The direct bases of a TypedDict. Its `__mro__` lacks them, since it copies their keys."""
+    bases = (get_origin(base) or base for base in getattr(cls, "__orig_bases__", ()))
+    return [*filter(is_typeddict, bases)]
+
+
+def _declaring_base(cls: Any, key: str) -> Any:
+    """The TypedDict from which `cls` has the annotation of a key, which may be `cls` itself."""
+    own = get_annotations(cls, format=Format.FORWARDREF).get(key)
+    for base in typed_dict_bases(cls):
+        if get_annotations(base, format=Format.FORWARDREF).get(key) == own:
+            return _declaring_base(base, key)
+    return cls
+
+
+def extra_items_of(hint: Any) -> Any:
+    """The type of a TypedDict's undeclared keys, or None if it does not allow any."""
+    for cls, given in _bindings_of(hint, fills_all=True):
+        declared = getattr(cls, "__extra_items__", NoExtraItems)
+        if getattr(cls, "__closed__", None) or declared in (Never, NoReturn):
+            return None
+        if declared is not NoExtraItems:
+            return _substitute(types.NoneType if declared is None else declared, given, True)
+    return None
+
+
+def _bindings_of(owner: Any, fills_all: bool) -> Iterator[tuple[Any, dict[Any, Any]]]:
     """Yield a class and each of its bases, with the types that its variables stand for."""
     cls = get_origin(owner) or owner
-    given = dict(zip(getattr(cls, "__parameters__", ()), get_args(owner), strict=False))
+    variables, args = getattr(cls, "__parameters__", ()), get_args(owner)
+    given = _matched(variables, args) if fills_all else dict(zip(variables, args, strict=False))
     yield cls, given
     for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
         # `Generic[T]` and `Protocol[T]` only declare variables, and cannot be given types for them.
         if getattr(base, "__module__", "") != "typing":
-            yield from _bindings_of(_substitute(base, given))
+            yield from _bindings_of(_substitute(base, given, fills_all), fills_all)
 
 
-def _substitute(hint: Any, given: dict[Any, Any]) -> Any:
+def _matched(variables: tuple[Any, ...], args: tuple[Any, ...]) -> dict[Any, Any]:
+    """Pair a class's variables with its arguments. A `*Ts` gets a tuple of those left over."""
+    given: dict[Any, Any] = {}
+    rest = [*args]
+    for at, variable in enumerate(variables if args else ()):
+        if isinstance(variable, TypeVarTuple):
+            count = len(rest) - len(variables[at + 1 :])
+            given[variable], rest = tuple(rest[:count]), rest[count:]
+        elif rest:
+            # In `class Pair[A, B = list[A]]`, Python passes the default with its `A` unfilled.
+            arg = rest.pop(0)
+            given[variable] = _substitute(arg, given, True) if arg is variable.__default__ else arg
+    return given
+
+
+def _substitute(hint: Any, given: dict[Any, Any], fills_all: bool) -> Any:
     """Replace the type variables in an annotation with the types in `given`."""
     if isinstance(hint, TypeVar):
         return given.get(hint, hint)
+    if given and fills_all:
+        hint = _with_filled_models(hint, given)
     variables = getattr(hint, "__parameters__", ()) if given and get_origin(hint) else ()
-    return (
-        hint[tuple(given.get(variable, variable) for variable in variables)] if variables else hint
-    )
+    args: list[Any] = []
+    for variable in variables:
+        arg = given.get(variable, variable)
+        args += arg if isinstance(variable, TypeVarTuple) and type(arg) is tuple else [arg]
+    return hint[tuple(args)] if variables else hint
+
+
+def _with_filled_models(hint: Any, given: dict[Any, Any]) -> Any:
+    """Fill in the variables of pydantic's `Event[T]`, which Python takes for an ordinary class."""
+    if variables := open_variables_of(hint):
+        return hint[tuple(given.get(variable, variable) for variable in variables)]
+    args = get_args(hint)
+    filled = tuple(_with_filled_models(arg, given) for arg in args)
+    if all(map(operator.is_, args, filled)):
+        return hint
+    return get_origin(hint)[filled if len(filled) > 1 else filled[0]]

@@ -10,7 +10,7 @@ from typing import Any, get_args
 
 import msgspec
 
-from pyraft_fast.machines._values import notices
+from pyraft_fast.machines._values import losses, notices
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.opaque import opaque_or_none
 from pyraft_fast.machines._values.plain import from_json, plain, to_json
@@ -58,6 +58,8 @@ class Members(PseudoScalar):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
+            if purpose.is_exact and (member := self._by_json.get("null")) is not None:
+                losses.refuse(f"None would come back as {member!r}: give that member another value")
             return None
         try:
             data = self._data[type(value), value]

@@ -9,7 +9,7 @@ validated, in one of two ways:
   run them on a copy. They may refuse it, but cannot add the tax to a price twice.
 
 A model's instance is recognized by the entry GIVEN in its data, which carries its
-`model_fields_set`.
+`model_fields_set`. Stored data and answers have that entry only if some field is not set.
 
 To rebuild an instance, we lift its fields with INNER_ARGUMENT, which checks no limits. Then
 `validation.check` runs the validators on a copy of the whole, and raises if they refuse it.
@@ -26,6 +26,8 @@ from typing import Any
 import msgspec
 from msgspec import inspect as msgspec_types
 
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._store.rules import EXACT_TYPES
 from pyraft_fast.machines._values import hooks, models, pydantic_internals, validation
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
@@ -109,7 +111,7 @@ class Model(PydanticCodec):
 
     def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
         super().set_fields(fields)
-        self._untyped = Anything()
+        self._untyped = Anything(is_exact=True)
         self._extras: Codec = self._untyped  # the codec of each extra field
 
         # A placeholder is a default that only means "not given", and does not fit its field's type:
@@ -152,10 +154,6 @@ class Model(PydanticCodec):
         elif value.model_extra:
             for name, item in value.model_extra.items():
                 data[name] = self._lower_extra(item, purpose)
-        if purpose.is_call:
-            data[GIVEN] = sorted(
-                self.stored_names.get(name, name) for name in value.model_fields_set
-            )
 
     # An extra field that does not fit its type counts as plain data. pydantic does not check an
     # assignment, and a stored entry may be a field of another release.
@@ -183,23 +181,28 @@ class Model(PydanticCodec):
         validation.check(model, {**vars(model), **(model.model_extra or {})})
         return model
 
-    def lift_extras(self, model: Any, data: dict[str, Any]) -> Any:
+    def lift_extras(self, model: Any, data: dict[str, Any] | None) -> Any:
         """Do the steps of pydantic's constructor that remain once the fields are set."""
         config, fields = self.cls.model_config, vars(model)
         if config.get("use_enum_values"):
             fields.update({name: models.without_enum(field) for name, field in fields.items()})
         if config.get("extra") == "allow":
             known = (*fields, *self.stored_names.values(), TAG, GIVEN)
-            extras = {key: data[key] for key in data if key not in known}
+            extras = {key: data[key] for key in data if key not in known} if data else {}
             if self._extras is not self._untyped:
                 extras = {key: self._lift_extra(item) for key, item in extras.items()}
             object.__setattr__(model, EXTRA, extras)
 
-        if GIVEN in data:
+        if data is not None and GIVEN in data:
             model.model_fields_set.clear()
             own = {stored: name for name, stored in self.stored_names.items()}
             given = msgspec.convert(data[GIVEN], list[str])
             model.model_fields_set.update(own.get(name, name) for name in given)
+        elif data is not None and entry_allows(EXACT_TYPES):
+            # A field that the class has gained since has its default, and so is not set.
+            lacking = [field.name for field, _ in self.fields if field.stored_name not in data]
+            model.model_fields_set.difference_update(lacking)
+            model.model_fields_set.update(model.model_extra or ())
 
         if pydantic_internals.has_post_init(self.cls):
             self.derive_private(model)

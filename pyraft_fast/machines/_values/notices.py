@@ -1,7 +1,7 @@
-"""Warnings about values that lose something when they are stored or sent.
+"""Warnings about values that we must not refuse, each logged once for its class or field.
 
-We cannot refuse these values, because existing programs may rely on them. The same loss tends to
-recur in every call, so each warning is logged once for its class or field.
+`losses` refuses a value that would lose something. These cases remain, because the program may
+intend them, or because a refusal would keep it from its data or stop a rollout.
 """
 
 from functools import cache
@@ -15,7 +15,6 @@ logger = get_logger(__name__)
 UNDECLARED_MAX: Final = 8  # warnings for one class, since a dict in its place may have any keys
 # These remember the warnings that were logged. They are weak, so that they keep no class alive.
 _UNDECLARED: Final[WeakKeyDictionary[Any, set[Any]]] = WeakKeyDictionary()
-_CONVERTED: Final[WeakKeyDictionary[type, WeakSet[type]]] = WeakKeyDictionary()
 _UNDERIVED: Final[WeakSet[Any]] = WeakSet()
 _FIELDS: Final[WeakKeyDictionary[Any, dict[str, Place]]] = WeakKeyDictionary()
 
@@ -51,20 +50,6 @@ def warn_undeclared(cls: Any, name: Any, verb: str = "stored") -> None:
         logger.warning("%s does not declare %.100r, so that is not %s", cls.__name__, name, verb)
 
 
-def warn_other_class(given: type, declared: type) -> None:
-    """Report a record that becomes one of the declared class, which has fields of the same names.
-
-    A class of the same name is taken for an earlier version, whose conversion is intended.
-    """
-    if not are_namesakes(given, declared) and given not in _CONVERTED.get(declared, ()):
-        _CONVERTED.setdefault(declared, WeakSet()).add(given)
-        logger.warning(
-            "a %s comes back as the declared %s: convert it first, or declare a union of both",
-            given.__name__,
-            declared.__name__,
-        )
-
-
 def are_namesakes(one: type, other: type) -> bool:
     """Whether two classes have one name, apart from the arguments in pydantic's `Page[int]`."""
     return one.__name__.partition("[")[0] == other.__name__.partition("[")[0]
@@ -82,20 +67,6 @@ def warn_underived(cls: Any, error: Exception) -> None:
             "that it sets after that: set them first, or make them properties",
             cls.__name__,
             error,
-        )
-
-
-@cache
-def warn_unconverted(cls: Any) -> None:
-    """Report that the converters of an attrs class do not run on a Redis client's argument.
-
-    Running them could convert twice, since existing clients may send converted values.
-    """
-    if any(field.converter for field in getattr(cls, "__attrs_attrs__", ())):
-        logger.warning(
-            "a Redis client has sent a %s, for which the converters of attrs do not run: it must "
-            "send converted values",
-            cls.__name__,
         )
 
 
@@ -123,11 +94,3 @@ def warn_unchecked_records(place: Place, declared: str) -> None:
         "set would lose a newer release's fields. Keep records in a list or a dict",
         declared,
     )
-
-
-def warn_json_key(key: str) -> None:
-    """Report a string key in an argument or answer that looks like the JSON of another key.
-
-    Every call is logged. The dict's codec remembers that it has warned.
-    """
-    logger.warning("the key %.100r will be read as JSON when it arrives: use only str as keys", key)

@@ -20,7 +20,7 @@ from typing import Any, Final, get_args, get_origin
 from msgspec import ValidationError
 
 from pyraft_fast._output.redaction import MASK
-from pyraft_fast.machines._values import models, notices, validation
+from pyraft_fast.machines._values import losses, models, notices, validation
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.immutable import is_immutable
 from pyraft_fast.machines._values.iterators import listed
@@ -88,7 +88,7 @@ class Opaque(PseudoScalar):
         if self._is_iterable and not purpose.is_legacy:
             # Writing would use up an iterator, and `_check` needs the items again.
             value = listed(value)
-        if purpose.warns and isinstance(value, Iterator):
+        if purpose.is_exact and isinstance(value, Iterator):
             notices.warn_used_up(self.place, type(value).__name__)
 
         data = self._data_of(value, purpose)
@@ -100,7 +100,7 @@ class Opaque(PseudoScalar):
             with contextlib.suppress(ValidationError):  # the receiver reports invalid data
                 self._check(value, data, purpose)
 
-        if self.has_records and purpose.is_stored and purpose.warns:
+        if self.has_records and purpose.is_stored and purpose.is_exact:
             notices.warn_unchecked_records(self.place, title_of(self.cls))
         if self.has_records and purpose.unknown_fields is not None:
             return self._with_unknown(value, data, purpose.unknown_fields, purpose)
@@ -191,6 +191,8 @@ class Opaque(PseudoScalar):
         """Raise TypeError unless the data give the value back."""
         back = self._value_of(plain(data), purpose)  # on a copy, which a validator may change
         if is_same(value, back):
+            if purpose.is_exact:
+                losses.check_zone(value, back)
             return
 
         # Raw input may change once, as it is parsed. The result must then survive a round trip.

@@ -36,6 +36,7 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.opaque_records import names_by_alias
+from pyraft_fast.machines._values.rare_codecs import OpenDict
 from pyraft_fast.machines._values.two_formats import TwoFormats
 
 # These decide the paths in stored catalogs, so they must not change. The second limit keeps the
@@ -64,7 +65,10 @@ def edges_of(codec: Codec) -> list[Edge]:
         case Choice():
             return [_to_alternative(codec, member) for member in codec.members]
         case RecordCodec():
-            return [_to_field(codec, at) for at in range(len(codec.fields))]
+            fields = [_to_field(codec, at) for at in range(len(codec.fields))]
+            return fields + (
+                [Edge(".*", ".*", codec.extras)] if isinstance(codec, OpenDict) else []
+            )
         case TwoFormats():  # a type such as `Iterable[Order]`, which has the paths of `list[Order]`
             return [Edge("", "", codec.exact)]
     return []

@@ -44,12 +44,16 @@ class Purpose:
         self.is_returned = "returned" in rules  # to a Python caller, who expects the same value
         self.is_local = "local" in rules  # to a caller in this process, who can share scalars
 
+        # A model's data say which of its fields are set, unless that is all of them.
+        self.has_given = (self.is_stored or self.is_returned) and "contents" not in rules
         self.is_converted = "converted" in rules  # a migrated timer's, perhaps lowered already
         # A probe asks whether data lack a generated default, and raises before the factory runs.
         self.is_probe = "probe" in rules
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
-        # Losses are logged, unless the pass only tries out an alternative of a union.
-        self.warns = (self.is_strict or self.is_call) and "trial" not in rules
+        # A value that would lose something is refused; see `losses`.
+        self.is_exact = "exact" in rules
+        # A record with attributes besides its fields ends the pass, so that they can be compared.
+        self.finds_attributes = self.is_exact and "compared" not in rules
 
         self.unknown_fields: UnknownFieldsKeeper | None = None
 
@@ -64,6 +68,12 @@ class Purpose:
         """Return a copy that takes notes. Only one thread may use it at a time."""
         purpose = Purpose(*self.rules, "notes")
         purpose.unknown_fields = unknown_fields
+        return purpose
+
+    def compared(self) -> Purpose:
+        """Return a copy that lets undeclared attributes pass, since the caller compares them."""
+        purpose = Purpose(*self.rules, "compared")
+        purpose.unknown_fields = self.unknown_fields
         return purpose
 
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
@@ -85,23 +95,25 @@ class Purpose:
 
 
 # The state. ENCODE loads values, and encodes them leniently. STORE also checks their types, and
-# STORE_LIMITED their constraints.
+# STORE_LIMITED their constraints. KEEP and KEEP_LIMITED are these two for a command's own values,
+# which must lose nothing.
 ENCODE: Final = Purpose("stored", "zones")
 STORE: Final = Purpose("stored", "zones", "strict")
 STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
+KEEP: Final = Purpose(*STORE.rules, "exact")
+KEEP_LIMITED: Final = Purpose(*STORE_LIMITED.rules, "exact")
 LEGACY_ENCODE: Final = Purpose(*ENCODE.rules, "legacy")
 LEGACY_STORE: Final = Purpose(*STORE.rules, "legacy")
 LEGACY_STORE_LIMITED: Final = Purpose(*STORE_LIMITED.rules, "legacy")
 
-# A union tries whether one of its alternatives can store a value.
-TRY_STORE: Final = Purpose(*STORE.rules, "trial")
-LEGACY_TRY_STORE: Final = Purpose(*LEGACY_STORE.rules, "trial")
-
+# Comparing records, for which it does not matter which fields of a model are set.
+CONTENTS: Final = Purpose(*ENCODE.rules, "contents")
 KEY: Final = Purpose("key")
 
-# Sending arguments. The second keeps only the offsets of time zones. The third is for the arguments
-# of a timer that a migration has converted.
+# Sending arguments. SEND is for a caller's own values, which must lose nothing. The third keeps
+# only the offsets of time zones. The last is for the arguments of a converted timer.
 CALL: Final = Purpose("call", "zones")
+SEND: Final = Purpose(*CALL.rules, "exact")
 CALL_WITH_OFFSETS: Final = Purpose("call")
 CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
 

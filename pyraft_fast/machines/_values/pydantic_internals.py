@@ -95,6 +95,12 @@ def generic_origin_of(cls: Any) -> Any:
     return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin")
 
 
+def open_variables_of(hint: Any) -> tuple[Any, ...]:
+    """The type variables that a generic model has yet to fill in. Empty for any other type."""
+    metadata = vars(hint).get("__pydantic_generic_metadata__") if isinstance(hint, type) else None
+    return tuple(metadata["parameters"]) if metadata else ()
+
+
 def has_post_init(cls: Any) -> bool:
     """Whether a model has a `model_post_init`. pydantic adds one for private attributes."""
     return bool(cls.__pydantic_post_init__)

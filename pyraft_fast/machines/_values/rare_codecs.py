@@ -1,6 +1,6 @@
-"""The codecs of deques, counters, defaultdicts, untyped sets, and aliases that contain themselves.
+"""The codecs of the less common containers, and of aliases that contain themselves.
 
-They build on the codecs of lists (`ItemsCodec`) and dicts (`MapCodec`). Two need more than their
+Most build on the codecs of lists (`ItemsCodec`) and dicts (`MapCodec`). Two need more than their
 items to come back as they were: a deque's `maxlen` is stored with the data, and a defaultdict's
 factory is derived from its type.
 
@@ -10,15 +10,15 @@ example.
 """
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast.machines._values import models, records
-from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, MapCodec, Scalar
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values import losses, models, records
+from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, MapCodec, RecordCodec, Scalar
+from pyraft_fast.machines._values.plain import decode, encode, rank
 from pyraft_fast.machines._values.purpose import ENCODE, Purpose
 
 MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
@@ -92,6 +92,19 @@ class UntypedSet(ItemsCodec):
         return ItemsCodec.lift(self, _with_tuples(data), purpose)
 
 
+class CheckedSet(ItemsCodec):
+    """A set whose elements may come back without a hash, as a `Sequence` does as a list."""
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        items = ItemsCodec.lower(self, value, purpose)
+        if purpose.is_exact and purpose.is_stored:
+            try:
+                self.lift(decode(encode(items)), ENCODE)
+            except TypeError:
+                losses.refuse("an element would come back without a hash: declare a tuple for it")
+        return items
+
+
 def _with_tuples(data: Any) -> Any:
     """Turn nested lists into tuples.
 
@@ -135,6 +148,60 @@ class DefaultMap(MapCodec):
         return defaultdict(self.factory, MapCodec.lift(self, data, purpose))
 
 
+class FrozenMap(MapCodec):
+    """A frozendict. It has the data of a dict, and may be part of a key."""
+
+    def __init__(self, key: Codec, item: Codec) -> None:
+        super().__init__(key, item)
+        self.is_mutable = False
+
+    def fits(self, value: Any) -> bool:
+        return False
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        data = MapCodec.lower(self, value, purpose)
+        if purpose.is_key and type(data) is dict:  # the order of its items does not count for `==`
+            return tuple(sorted(data.items(), key=rank))
+        return data
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        return frozendict(MapCodec.lift(self, data, purpose))
+
+
+class OpenDict(RecordCodec):
+    """A TypedDict with `extra_items`, whose further keys are stored beside the declared ones."""
+
+    def __init__(self, cls: Any, rebuild: Any) -> None:
+        super().__init__(cls, rebuild)
+        self.takes_any_field = True
+        self._extras = self.extras = Codec()  # until that type is built
+
+    def set_extras(self, codec: Codec) -> None:
+        """Set the codec of the further items. `extras` is the same without its constraints."""
+        self._extras, self.extras = codec, codec.bare
+
+    def children(self) -> Iterable[Codec]:
+        return [*super().children(), self.extras]
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if not isinstance(value, Mapping):
+            return RecordCodec.lower(self, value, purpose)
+        declared = {field.name for field, _ in self.fields}
+        extras = {name: value[name] for name in value if name not in declared}
+        if any(type(name) is not str for name in extras):
+            raise TypeError(f"the keys of a {self.cls.__name__} must be strings")
+        self.check_extras(extras)
+        data = RecordCodec.lower(self, {name: value[name] for name in declared & {*value}}, purpose)
+        return data | {name: self._extras.lower(item, purpose) for name, item in extras.items()}
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        record = RecordCodec.lift(self, data, purpose)
+        for name, item in self.undeclared_in(data).items():
+            if name not in record:  # a Redis client sends a renamed key under its own name
+                record[name] = self._extras.lift(item, purpose)
+        return record
+
+
 def factory_of(codec: Codec) -> Callable[[], Any]:
     """The factory of a type's empty value, such as 0 or []. Raises TypeError if there is none."""
     if isinstance(codec, ItemsCodec):
@@ -142,7 +209,7 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
     if isinstance(codec, DefaultMap):
         return partial(defaultdict, codec.factory)
     if isinstance(codec, MapCodec):
-        return Counter if isinstance(codec, Counts) else dict
+        return {Counts: Counter, FrozenMap: frozendict}.get(type(codec), dict)
 
     # The codec of a record or an opaque type has its class in `cls`, and a scalar's in `hint`.
     cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)

@@ -13,13 +13,13 @@ A setter or a struct's hook is a risk too, since it runs again at every load.
 import copy
 import dataclasses
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import partial
 from typing import Any
 
 import msgspec
 
-from pyraft_fast.machines._values import notices
+from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.record_classes import post_init_of
 from pyraft_fast.machines._values.records import list_fields
 
@@ -27,7 +27,7 @@ from pyraft_fast.machines._values.records import list_fields
 def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
     """Return the checks to run on each instance before it is stored. Most classes need none.
 
-    This also warns about mistakes in the class itself. `rebuild` makes an instance from a dict of
+    Raises ValueError for a mistake in the class itself. `rebuild` makes an instance from a dict of
     its fields, as loading does.
     """
     if issubclass(cls, dict):  # a TypedDict's values are plain dicts, without attributes or hooks
@@ -46,22 +46,47 @@ def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
     if issubclass(cls, msgspec.Struct) and post_init_of(cls):
         checks.append(check_struct)
     if dataclasses.is_dataclass(cls):
-        _warn_shared(cls)
+        _refuse_shared(cls)
     if constants := _constants_of(cls):
         checks.append(partial(_check_constants, constants))
     return tuple(checks)
 
 
-def _warn_shared(cls: Any) -> None:
-    """Report an empty container that lacks the annotation of a field, as in `guests = []`.
+def _refuse_shared(cls: Any) -> None:
+    """Refuse an empty container that lacks the annotation of a field, as in `guests = []`.
 
     All instances share that list, and it is not stored. `_check_constants` cannot catch
     `party.guests.append(...)`, since the instance and the class still have the same value.
     """
     for name, shared in vars(cls).items():
         is_empty = type(shared) in (list, dict, set) and not shared
-        if is_empty and name[0] != "_" and name not in cls.__dataclass_fields__:
-            notices.warn_undeclared(cls, name)
+        if is_empty and name[0].islower() and name not in cls.__dataclass_fields__:
+            raise ValueError(
+                f"all instances share {cls.__name__}.{name}, which is not stored: annotate it as "
+                "a field, or with ClassVar"
+            )
+
+
+def run_converters(cls: Any, fields: dict[str, Any], given: Container[str]) -> None:
+    """Apply the converters of an attrs class to the `given` fields of a Redis client's JSON.
+
+    Some clients send raw values, and others converted ones. That makes no difference to a converter
+    such as `str.lower`. For one that would change its own result, we raise ValidationError.
+    """
+    for field in cls.__attrs_attrs__:
+        if not callable(field.converter) or field.name not in given:
+            continue
+        try:
+            once = field.converter(copy.deepcopy(fields[field.name]))
+            twice = field.converter(copy.deepcopy(once))
+        except TypeError, AttributeError:  # it parses a text, which the field's codec has done
+            continue
+        if not is_same(once, twice):
+            raise msgspec.ValidationError(
+                f"the converter of {cls.__name__}.{field.name} changes its own result, so it "
+                "cannot tell a converted value: take the fields as parameters"
+            )
+        fields[field.name] = once
 
 
 def check_struct(value: Any) -> None:

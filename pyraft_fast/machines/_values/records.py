@@ -205,14 +205,15 @@ def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordFi
     )
 
 
-def hints_of(hint: Any) -> dict[str, Any]:
+def hints_of(hint: Any, fills_all: bool = True) -> dict[str, Any]:
     """The types of the fields of a class, or of a generic class with its parameters."""
     cls = get_origin(hint) or hint
     if models.is_model(cls):
         return {name: field.annotation for name, field in models.fields_of(cls).items()}
     hints = get_type_hints(cls, include_extras=True)
     return {
-        field.name: bind(hints.get(field.name, Any), hint, field.name) for field in list_fields(cls)
+        field.name: bind(hints.get(field.name, Any), hint, field.name, fills_all)
+        for field in list_fields(cls)
     }
 
 

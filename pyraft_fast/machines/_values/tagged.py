@@ -19,7 +19,7 @@ from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar, TupleCodec
 from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import LEGACY_TRY_STORE, TRY_STORE, Purpose
+from pyraft_fast.machines._values.purpose import LEGACY_STORE, STORE, Purpose
 
 # A union inside a union is tagged with the name of its Python type, which 3.14 has changed from
 # "UnionType" to "Union". Stored data may have either, so we read both.
@@ -70,8 +70,8 @@ class Tagged(Choice):
                 case [str(name), _] if name in self._readable:
                     return self._readable[name].lower(value, purpose)
 
-        # A trial checks types as strictly as storing does, but logs no losses.
-        name = self._best_name(value, LEGACY_TRY_STORE if purpose.is_legacy else TRY_STORE)
+        # A trial checks types as strictly as storing does, but lets losses pass, to rank them.
+        name = self._best_name(value, LEGACY_STORE if purpose.is_legacy else STORE)
         data = self.alternatives[name].lower(value, purpose)
         if purpose.is_shown:
             return data

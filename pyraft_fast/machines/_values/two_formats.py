@@ -101,7 +101,7 @@ class TwoFormats(PseudoScalar):
         if self.is_iterable and type(value) is not list:
             value = drained(listed(value))
         # A `Generator` is loaded as an iterator, which can be read once. An `Iterable` is a list.
-        if self._origin is Generator and purpose.is_stored and purpose.warns:
+        if self._origin is Generator and purpose.is_stored and purpose.is_exact:
             notices.warn_used_up(self.place, "Generator")
 
         # Neither Redis clients nor indexes must see the mark. Indexes use the purpose ANSWER.

@@ -1,24 +1,28 @@
 """Finds the attributes of an instance that are not stored, because they are no fields.
 
 After `order.note = "urgent"`, the note is lost if `Order` does not declare it. `differences`
-compares these attributes before and after a round trip, so that we can warn. We leave out those
-whose loss is harmless, such as the result of a `cached_property`.
+compares these attributes before and after a round trip, so that `losses` can refuse the value. We
+leave out those whose loss is harmless, such as the result of a `cached_property`.
 """
 
 import inspect
+from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
+
+import msgspec
 
 from pyraft_fast.machines._values import models, pydantic_internals, records
 
 NOT_IN_CLASS: Final = sentinel("NOT_IN_CLASS")
-# The prefixes of the attributes that Python, pydantic and attrs keep for their own use.
+# The prefixes of the attributes that Python, pydantic, attrs and SQLAlchemy keep for their own use.
 BOOKKEEPING: Final = (
     "__dict__",
     "__weakref__",
     "__orig_class__",
     pydantic_internals.PREFIX,
     "_attrs_",
+    "_sa_",
 )
 
 
@@ -41,6 +45,27 @@ def undeclared_attributes(value: Any) -> dict[str, Any]:
     if models.is_model(cls):
         found.update(models.private_of(value))
     return found
+
+
+def has_changed_attributes(value: Any) -> bool:
+    """Whether an instance has undeclared attributes that loading may not give back."""
+    found = undeclared_attributes(value)
+    cls: Any = type(value)
+    if not models.is_model(cls) or models.has_own_hook(cls):
+        return bool(found)
+    names = found.keys() | pydantic_internals.private_attributes_of(cls).keys()
+    return not all(models.is_initial(cls, name, found.get(name, NOT_IN_CLASS)) for name in names)
+
+
+def hides_attributes(cls: Any, has_fields_in_dict: bool) -> bool:
+    """Whether an instance can have undeclared attributes that the length of its dict conceals."""
+    if issubclass(cls, dict | Enum):
+        return False
+    if models.is_model(cls):
+        return bool(pydantic_internals.private_attributes_of(cls))
+    is_struct = issubclass(cls, msgspec.Struct)
+    has_dict = cls.__struct_config__.dict if is_struct else bool(cls.__dictoffset__)
+    return (has_dict and not has_fields_in_dict) or bool(_other_slots(cls))
 
 
 @lru_cache(maxsize=4096)

@@ -26,7 +26,12 @@ from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.notices import warn_undeclared
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_STORE_LIMITED, STORE_LIMITED
+from pyraft_fast.machines._values.purpose import (
+    CONTENTS,
+    ENCODE,
+    KEEP_LIMITED,
+    LEGACY_STORE_LIMITED,
+)
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import records_in
 
@@ -89,7 +94,7 @@ class UnknownFields:
 
     def __init__(self) -> None:
         self._encoding = ENCODE.noting(self)
-        self._storing = STORE_LIMITED.noting(self)
+        self._storing = KEEP_LIMITED.noting(self)
         self._storing_legacy = LEGACY_STORE_LIMITED.noting(self)
         self._counts: Counter[tuple[str, Notice]] = Counter()  # by command; it outlasts the write
         self.clear()
@@ -258,7 +263,7 @@ class UnknownFields:
 
     def _contents(self, codec: RecordCodec, record: Any) -> tuple[type, bytes]:
         """Return a key that is equal for records with the same class and known fields."""
-        return self._class_of(codec), encode(codec.lower(record, ENCODE))
+        return self._class_of(codec), encode(codec.lower(record, CONTENTS))
 
     def _class_of(self, codec: RecordCodec) -> type:
         """Return the class by which a record is matched with originals.

@@ -14,7 +14,7 @@ import msgspec
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values import notices
-from pyraft_fast.machines._values.building.tree import TreeBuilder
+from pyraft_fast.machines._values.building.tree import TreeBuilder, UnfilledBuilder
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.conversions.keys import KeyConversions
 from pyraft_fast.machines._values.hints import Scope
@@ -23,15 +23,18 @@ from pyraft_fast.machines._values.purpose import STORE
 from pyraft_fast.machines._values.traits import Traits
 
 SIMPLE: Final = frozenset({str, int, float, bool, bytes})
+# The arguments of a `ValueType`, without its builder.
+Declaration = tuple[Any, str, Any, bool, Scope, tuple[type, str] | None, Any]
 
 
 class ValueType(KeyConversions):
     """Reads, stores and answers the values of the type `kind`. Raises ConfigError if it cannot.
 
     - `where` names the place in the program that uses it, for errors and warnings.
-    - `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
     - `annotated` is `kind` with its constraints. With `is_argument`, validators count too.
     - `scope` is where quoted names in it are looked up.
+    - `member` is the class and the attribute that have it, if they may fill in its type variables.
+    - `unsent_default` is a parameter's default that is no value of the type, such as a sentinel.
     - `new_builder` is the class that builds the codecs. `_legacy` passes those of earlier releases.
     """
 
@@ -39,17 +42,22 @@ class ValueType(KeyConversions):
         self,
         kind: Any,
         where: str,
-        declared: Any = None,
         annotated: Any = None,
         is_argument: bool = False,
         scope: Scope = (),
+        member: tuple[type, str] | None = None,
+        unsent_default: Any = None,
         new_builder: type[TreeBuilder] = TreeBuilder,
     ) -> None:
+        self.declaration = kind, where, annotated, is_argument, scope, member, unsent_default
         place = notices.Place(where)
         builder = new_builder(
             place, scope, has_checks=annotated is not None, is_argument=is_argument
         )
+        written = kind
         try:
+            if member is not None:
+                kind, annotated = (builder.bind(one, *member) for one in (kind, annotated))
             root = builder.build(kind if annotated is None else annotated)
         except (TypeError, NameError, ValueError) as error:
             raise ConfigError(f"{where}: {error}") from None
@@ -57,9 +65,11 @@ class ValueType(KeyConversions):
             raise ConfigError(f"{where}: its type is nested too deeply, or without end") from None
 
         self.title = title_of(kind)
+        # This is the type as a generic base class has it, with its variables. Answers, which have
+        # no constraints, need none.
         self.declared = self
-        if declared not in (None, kind):
-            self.declared = ValueType(declared, where, scope=scope, new_builder=new_builder)
+        if written != kind and annotated is not None:
+            self.declared = ValueType(written, where, scope=scope, new_builder=new_builder)
             _allow_untyped(root.bare)
         traits = Traits(root.bare, builder.has_limits, builder.has_validators)
         _check_missing(where, traits)
@@ -67,8 +77,18 @@ class ValueType(KeyConversions):
         # Simple values are stored as they are, and others as msgpack. A `T` is not simple even
         # where it stands for `int`. Level 2 does not fill in type variables, and so has stored such
         # values as msgpack, which must stay readable.
-        is_simple = (kind if self.declared is self else declared) in SIMPLE
+        is_simple = (kind if self.declared is self else written) in SIMPLE
         KeyConversions.__init__(self, kind, root, traits, place, is_simple)
+        self.unsent_default = unsent_default
+        # Release 0.11 reads base64 unless the type is spelled `bytes`.
+        self.takes_raw_text = builder.fills_all and traits.is_bytes and kind is not bytes
+        if builder.fills_more and not is_argument:
+            self.unfilled_root = _unfilled_root(self.declaration)
+        self.differs_at_level_11: bool = builder.fills_all and (
+            builder.differs_at_level_11
+            or builder.fills_more
+            or (self.takes_raw_text and is_argument)
+        )
 
         # If no write can change a value in place, a transaction need not encode it again to look
         # for changes. Being frozen is not enough for that: `object.__setattr__` changes a frozen
@@ -78,9 +98,10 @@ class ValueType(KeyConversions):
 
         # Below level 9, values must be written as release 0.8 does, and `level8_type` does that. If
         # it needs other codecs than ours, it is None until `_legacy` builds it from `declaration`.
-        # The mistakes of release 0.9 (`differs_at_level_9`) count too, since 0.8 shares them.
-        self.declaration = kind, where, declared, annotated, is_argument, scope
-        has_old_codecs = builder.differs_at_level_8 or traits.differs_at_level_9
+        # The mistakes of releases 0.9 and 0.11 count too, since 0.8 shares them.
+        has_old_codecs = (
+            builder.differs_at_level_8 or traits.differs_at_level_9 or self.differs_at_level_11
+        )
         self.level8_type: ValueType | None = None if has_old_codecs else self
 
     @property
@@ -90,6 +111,13 @@ class ValueType(KeyConversions):
         A type that fills in the variables of a generic base class never counts as frozen.
         """
         return self.declared is self and not self.traits.is_mutable
+
+
+def _unfilled_root(declaration: Declaration) -> Codec | None:
+    try:
+        return ValueType(*declaration, new_builder=UnfilledBuilder).root
+    except ConfigError:
+        return None
 
 
 def _allow_untyped(root: Codec) -> None:

@@ -24,7 +24,7 @@ from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.places import Edge, edges_of, homes_in
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE
-from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.rare_codecs import Backlink, OpenDict
 from pyraft_fast.machines._values.records import RecordField
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.two_formats import TwoFormats, is_marked
@@ -150,9 +150,13 @@ def _children(codec: Codec, data: Any, value: Any) -> Iterator[Child]:
 
 def _fields(codec: RecordCodec, data: dict[str, Any], record: Any) -> Iterator[Child]:
     get: Any = dict.get if isinstance(record, dict) else getattr
-    for (field, _), edge in zip(codec.fields, edges_of(codec), strict=True):
+    edges = edges_of(codec)
+    for (field, _), edge in zip(codec.fields, edges, strict=False):
         if field.stored_name in data:
             yield edge, data[field.stored_name], get(record, field.name, None)
+    if isinstance(codec, OpenDict):  # its last edge leads to the extra items
+        for name, item in codec.undeclared_in(data).items():
+            yield edges[-1], item, record.get(name)
 
 
 def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Child]:

@@ -49,6 +49,9 @@ def in_terms_of(old: Type, new: Type) -> Type:
         if name == "typeddict" and "record" in new:
             # Release 0.5 records no fields for some TypedDicts, so there is nothing to compare.
             found["record"] = new["record"]
+        elif name == "frozendict" and "dict" in new:
+            # Nor does release 0.11 record the items of a frozendict.
+            found["dict"] = new["dict"]
         elif name == CUSTOM and not parts and CUSTOM in new:
             # Release 0.8 does not record the items of a custom container.
             found[name] = new[name]

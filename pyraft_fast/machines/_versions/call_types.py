@@ -32,8 +32,8 @@ def _types_of(release: Release, method: Method) -> list[Any]:
     """The types that a node must know to lose no part of a value."""
     forms = (*method.forms, method.answer)
     return [
-        release.current.schema,
-        release.current.labels,
+        release.declared.schema,
+        release.declared.labels,
         method.since,
         method.least,  # the number of required arguments
         describe(method.answer.codec),

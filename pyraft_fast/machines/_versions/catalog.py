@@ -87,6 +87,9 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     kinds: Kinds | None = None
     stores_secrets: bool | None = None  # as `Description` has it; None below level 11
     history: History | None = None  # None until a class is recorded at level 12
+    # False if `schema` and `labels` are those of release 0.11, which sees less of some types, and
+    # stores an aliased dict as one value. `renewal` changes that at level 12.
+    has_exact_types: bool = False
 
     def has(self, kind: Problem) -> bool:
         return kind in read_problem(self.problem)

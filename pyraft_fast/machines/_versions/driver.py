@@ -32,6 +32,7 @@ from pyraft_fast.machines._versions.recording import (
 )
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
+from pyraft_fast.machines._versions.renewal import renew
 from pyraft_fast.machines._versions.steps import step_words
 
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
@@ -200,6 +201,8 @@ class MigrationDriver:
         if not is_recorded(self._lineage, release):
             # Until the rollout ends, the nodes' commands must be compared with the old ones.
             return self._record(release) if self.context.shares_interface(release) else None
+        if release.rules.has_exact_types and release.current is not release.declared:
+            return renew(self.context, release)
         return self._completions.due(release)
 
     def _record(self, release: Release) -> Job:

@@ -47,7 +47,7 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
         elif store_name in changes or store_name in converters or store_name in sources:
             old = databases.enter(sources.get(store_name, store_name))
             change = changes.get(store_name) or store_change(store_name, {}, {}, ())
-            for page in _pages(_items_after(old, converters.get(store_name), change), page_bytes):
+            for page in in_pages(_items_after(old, converters.get(store_name), change), page_bytes):
                 yield store_name, page
 
 
@@ -76,7 +76,7 @@ def _items_after(
             yield name, stored, deadlines.get(name)
 
 
-def _pages(items: Iterator[Item], page_bytes: int) -> Iterator[list[Any]]:
+def in_pages(items: Iterator[Item], page_bytes: int) -> Iterator[list[Any]]:
     """Flat lists of items. There is at least one, since an empty store replaces the old one too."""
     page: list[Any] = []
     size = 0

@@ -70,7 +70,9 @@ class Lineage:
     ) -> None:
         self.transaction = transaction
         self.old_logs = old_logs
-        releases = (Release(machine, old_logs.former_shape) for machine in machines)
+        releases = (
+            Release(machine, old_logs.former_shape, old_logs.level11_shape) for machine in machines
+        )
         self.releases = {release.version: release for release in releases}
         self.newest = self.releases[max(self.releases)]
         self.name = self.newest.machine.machine_name
@@ -117,12 +119,27 @@ class Lineage:
         # A class must describe itself in the same way as the entry. Without one, the level decides.
         # `has_own_codecs` is False for the legacy description, which applies below level 9.
         is_current = entry.has_own_codecs if entry.schema else self._followed_rules.has_own_codecs
+        has_exact_types = self._followed_rules.has_exact_types and (
+            entry.has_exact_types if entry.schema else not self._has_whole_table()
+        )
 
         for release in self.releases.values():
+            release.follow_types(has_exact_types)
             release.has_legacy_entry = not is_current
             set_up_views(release, entry)
             if release.version == entry.version and not entry.is_computed:
                 self._resume_old_conversions(release)
+
+    def follow_level(self) -> None:
+        """Follow the catalog again if the level has changed."""
+        if self._followed_rules is not self.transaction.current_rules():
+            self.follow_catalog()
+
+    def _has_whole_table(self) -> bool:
+        """Whether a write below level 12 has stored an aliased dict as one value."""
+        shapes = (release.declared.shape for release in self.releases.values())
+        aliased = (name for shape in shapes for name in shape.tables.keys() & shape.former_fields)
+        return any(get_untracked(self._single_values, name) is not None for name in aliased)
 
     def stop_views(self) -> None:
         """Stop the indexes of all classes, because the tables' contents are being replaced.
@@ -215,8 +232,7 @@ class Lineage:
 
     def examine(self) -> None:
         """Compare the program with the state, and set `conflict`."""
-        if self._followed_rules is not self.transaction.current_rules():
-            self.follow_catalog()
+        self.follow_level()
         version = self.version
         self._was_empty = not version
         release = self.releases.get(version or self.newest.version)
@@ -324,6 +340,9 @@ class OldLogs(Protocol):
 
     def former_shape(self, shape: Shape) -> Shape:
         """A class with the codecs that it has below level 9."""
+
+    def level11_shape(self, shape: Shape) -> Shape:
+        """A class with the fields that it has below level 12."""
 
     def apply_step(
         self, transaction: MachineTransaction, lineages: dict[str, Lineage], words: list[Any]

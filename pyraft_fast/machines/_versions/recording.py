@@ -45,6 +45,7 @@ def record(lineage: Lineage, release: Release) -> dict[str, Any]:
         "schema": new.schema,
         "labels": new.labels,
         "has_own_codecs": True,
+        "has_exact_types": _has_exact_types(release),
         "complete": complete,
         "defaults": _encoded_defaults(release, entry),
         "drops": sorted(release.dropped),
@@ -86,6 +87,7 @@ def is_recorded(lineage: Lineage, release: Release) -> bool:
 
     if not (
         entry.kinds == release.kinds
+        and entry.has_exact_types == _has_exact_types(release)
         and entry.drops == sorted(release.dropped)
         and entry.stores_secrets == release.current.stores_secrets
         and has_recorded_calls(release, entry)
@@ -101,6 +103,10 @@ def is_recorded(lineage: Lineage, release: Release) -> bool:
     # later class that drops it again could skip the deletion.
     has_drops = release.dropped.keys() >= {*entry.dropped}
     return has_defaults and has_drops and entry.labels == release.labels
+
+
+def _has_exact_types(release: Release) -> bool:
+    return release.rules.has_exact_types and release.current is release.declared
 
 
 def new_drops(lineage: Lineage, release: Release) -> list[str]:

@@ -43,13 +43,24 @@ class Release:
     """One class of a machine, with its instance and its tables on this node.
 
     `former_shape(shape)` returns the legacy shape: the same class with the codecs of pyraft-fast
-    0.8, which apply below level 9. It is unrelated to the catalog's `former`.
+    0.8, which apply below level 9. It is unrelated to the catalog's `former`. `level11_shape` does
+    the same for the state of 0.11, and returns its argument for most classes.
     """
 
-    def __init__(self, machine: Machine, former_shape: Callable[[Shape], Shape]) -> None:
+    def __init__(
+        self,
+        machine: Machine,
+        former_shape: Callable[[Shape], Shape],
+        level11_shape: Callable[[Shape], Shape],
+    ) -> None:
         self.machine = machine
-        self.shape = shape_of(type(machine))
-        self.current = Description(self.shape, is_legacy=False)
+        # The class as it is declared. `shape`, `current` and `tables` say the same, unless the
+        # state is still stored in the way of release 0.11; see `follow_types`.
+        self.declared = Description(shape_of(type(machine)), is_legacy=False)
+        self.shape, self.current = self.declared.shape, self.declared
+        self._level11 = self.declared
+        if (shape := level11_shape(self.shape)) is not self.shape:
+            self._level11 = Description(shape, is_legacy=False)
         # Whether the catalog describes types as release 0.8 does. `Lineage` keeps this up to date.
         # It stays True at level 9 until the class is recorded anew, whereas `written_shape` follows
         # the level at once.
@@ -59,12 +70,13 @@ class Release:
         self.version = self.shape.version
         methods = (*self.shape.methods.values(), *self.shape.timers.values())
         self.methods = {method.name: method for method in methods}
-        self.tables: dict[str, StoredDict] = {
+        self.declared_tables: dict[str, StoredDict] = {
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
         self.public_commands = [
             name for name, method in self.shape.methods.items() if not method.is_internal
         ]
+        self.tables = self.declared_tables
         self.kinds = Kinds(getattr(machine, "__raft_kind__", ""), sorted(self.shape.timers))
 
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
@@ -85,6 +97,16 @@ class Release:
             *self.shape.drops,
         }
 
+    def follow_types(self, has_exact_types: bool) -> None:
+        """Describe the state as the class declares it, or else as release 0.11 stores it."""
+        current = self.declared if has_exact_types else self._level11
+        if current is self.current:
+            return
+        self.current, self.shape = current, current.shape
+        vars(self).pop("decimals", None)
+        self.tables = {name: self.declared_tables[name] for name in self.shape.tables}
+        self.machine._fields.whole_tables = self.declared_tables.keys() - self.tables.keys()
+
     @property
     def rules(self) -> MachineRules:
         return self.machine._work.current_rules()
@@ -99,7 +121,7 @@ class Release:
 
     @property
     def views(self) -> list[StoreView]:
-        return [self.machine._fields, *self.tables.values()]
+        return [self.machine._fields, *self.declared_tables.values()]
 
     @cached_property
     def decimals(self) -> list[tuple[str, Scalar]]:
@@ -175,7 +197,7 @@ class Release:
     @cached_property
     def interface(self) -> int:
         """A checksum of what the catalog's history records, and `code` leaves out."""
-        return catalog.checksum([self.current.commands, self.current.unannotated])
+        return catalog.checksum([self.declared.commands, self.declared.unannotated])
 
     def has_code(self, code: int) -> bool:
         """Whether a node that announces this `code` has the same class."""
@@ -187,7 +209,7 @@ class Release:
         return [*map(self._code_with, in_other_dialects(self._migration_codes))]
 
     def _code_with(self, migration_codes: list[int]) -> int:
-        summary = self._migration_summary(self.current.schema)
+        summary = self._migration_summary(self.declared.schema)
         return catalog.checksum([summary, migration_codes, *sorted(self.dropped)])
 
     def _migration_summary(self, schema: Schema) -> str:
@@ -237,7 +259,7 @@ class Release:
     @cached_property
     def legacy(self) -> Description:
         """The class as release 0.8 describes it."""
-        return Description(self._former_shape(self.shape), is_legacy=True)
+        return Description(self._former_shape(self._level11.shape), is_legacy=True)
 
     @property
     def written_shape(self) -> Shape:
@@ -253,9 +275,9 @@ class Release:
         # Only a type with too many paths has homes (`_values.places`). Once the entry has a current
         # description, a return to such a large class from below level 9 is not recognised, and is
         # checked like any new class.
-        if any(homes_in(form.codec) for form in self.shape.forms):
+        if any(homes_in(form.codec) for form in self.declared.shape.forms):
             return None
-        return None if self.legacy.checksum == self.current.checksum else self.legacy.checksum
+        return None if self.legacy.checksum == self._level11.checksum else self.legacy.checksum
 
     @cached_property
     def old_log_command(self) -> str:

@@ -119,9 +119,11 @@ def _describe(codec: Codec, where: str, outer: tuple[Codec, ...], walk: FieldWal
                 for name, inner in member.items()
             }
         case RecordCodec():
+            # A TypedDict's extra items come last, as one more part that is optional.
+            required = {at for at, (field, _) in enumerate(codec.fields) if field.is_required}
             fields = {
-                child.path + OPTIONAL * (not field.is_required): inner
-                for (field, _), (child, inner) in zip(codec.fields, parts, strict=True)
+                child.path + OPTIONAL * (at not in required): inner
+                for at, (child, inner) in enumerate(parts)
             }
             return {"record": fields if number is None else fields | {f"{DEFINES}{number}": {}}}
     return {"tuple" if isinstance(codec, TupleCodec) else "dict": by_path}

@@ -89,6 +89,8 @@ def _kept_defaults(release: Release, entry: CatalogEntry) -> dict[str, Any]:
     dropped = {*release.shape.drops} & release.schema.keys() & entry.schema.keys()
     names = kept_fields(release, entry)
     names |= {name for name in dropped if not field_losses(release, name, entry)}
+    if release.rules.has_exact_types:
+        names -= release.shape.constants
     kept = {name: unpackb(default) for name, default in defaults.items() if name in names}
     # If a `str` has become an enum, its old default may be no member.
     forms = release.shape.fields

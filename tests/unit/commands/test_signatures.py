@@ -2,8 +2,9 @@
 
 import functools
 from decimal import Decimal
+from enum import Enum
 from types import FunctionType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NewType
 
 import pytest
 
@@ -141,6 +142,22 @@ def test_other_decorators_stand_on_either_side_and_earlier_versions_keep_their_a
         described.stated.earlier[1](None, ["name", "a", "b"])
 
 
+def test_aliases_and_enums_are_arguments_too():
+    type Maybe[T] = T | None
+    cents = NewType("Cents", int)
+    size = Enum("Size", {"SMALL": 1, "LARGE": 2})
+
+    def handler(node, amount, chosen=size.SMALL):
+        return amount, chosen
+
+    handler.__annotations__.update(amount=Maybe[cents], chosen=size)
+    run = adapted(raft.write_handler(handler))
+    assert run(None, ["name", "5"]) == (5, size.SMALL)
+    assert run(None, ["name", "5", "2"]) == run(None, ["name", 5, size.LARGE]) == (5, size.LARGE)
+    with pytest.raises(CommandError, match="chosen must be one of 1, 2, not 'LARGE'"):
+        run(None, ["name", "5", "LARGE"])
+
+
 def test_another_type_or_default_is_other_code():
     def meaning(kind, default):
         def handler(node, amount=default): ...
@@ -151,6 +168,9 @@ def test_another_type_or_default_is_other_code():
     assert meaning(int, 1).is_same(meaning(int, 1))
     assert not meaning(int, 1).is_same(meaning(int, 2))
     assert not meaning(int, 1).is_same(meaning(float, 1))
+    one, same, swapped = (Enum("Size", names) for names in ("S L", "S L", "L S"))
+    assert meaning(one, None).is_same(meaning(same, None))
+    assert not meaning(one, None).is_same(meaning(swapped, None))
 
 
 def logged(function):

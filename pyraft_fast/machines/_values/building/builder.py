@@ -6,13 +6,15 @@ descent.
 """
 
 import contextlib
+import re
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, NamedTuple
 
-from pyraft_fast.machines._values import hooks, notices, record_classes
-from pyraft_fast.machines._values.codecs import Checked, Codec, RecordCodec
+from pyraft_fast.machines._values import hooks, notices, record_classes, records
+from pyraft_fast.machines._values.codecs import Anything, Checked, Codec, RecordCodec
 from pyraft_fast.machines._values.constraints import Check
-from pyraft_fast.machines._values.hints import Resolved, Scope, resolve
+from pyraft_fast.machines._values.hints import Resolved, Scope, bind, extra_items_of, resolve
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
@@ -38,6 +40,7 @@ class Context(NamedTuple):
     annotations: tuple[OpenAnnotation, ...] = ()  # only those inside the nearest record
     self_type: Any = None  # the annotation of the nearest record, which `Self` stands for
     is_in_two_formats: bool = False  # inside a container such as `Iterable`
+    is_hashed: bool = False  # in a key or a set's element, with only tuples in between
 
 
 class Builder:
@@ -48,6 +51,7 @@ class Builder:
 
     model_codec = Model
     tagged_codec = Tagged
+    fills_all = True  # see `hints`
 
     def __init__(
         self, place: notices.Place, scope: Scope, *, has_checks: bool, is_argument: bool
@@ -61,6 +65,8 @@ class Builder:
         self.has_limits = False
         self.has_validators = False
         self.differs_at_level_8 = False
+        self.differs_at_level_11 = False
+        self.fills_more = False  # a variable that release 0.11 takes for `Any` has a type
 
     def build(self, hint: Any) -> Codec:
         """Return the codec of an annotation."""
@@ -124,11 +130,36 @@ class Builder:
 
     def resolve(self, hint: Any) -> Resolved:
         """The type that an annotation stands for here."""
-        resolved = resolve(hint, self.context.scope)
+        resolved = self._filled(partial(resolve, hint, self.context.scope))
         # Release 0.8 does not look up quoted names here, and fills in an alias's arguments in
         # another way, so it may choose another codec.
         self.differs_at_level_8 |= resolved.was_text or resolved.was_generic_alias
         return resolved
+
+    def bind(self, hint: Any, owner: Any, name: str) -> Any:
+        """The type of a generic class's attribute, with its variables filled in."""
+        return self._filled(partial(bind, hint, owner, name))
+
+    def field_hints(self, hint: Any) -> dict[str, Any]:
+        """The types of a record's fields."""
+        return self._filled(partial(records.hints_of, hint))
+
+    def _filled[R](self, find: Callable[[bool], R]) -> R:
+        """Call a function of `hints`, and note whether release 0.11 gets another type from it."""
+        found = find(self.fills_all)
+        # We compare texts, since a quoted `Field(...)` is a new object at each evaluation.
+        self.fills_more |= self.fills_all and _text_of(found) != _text_of(find(False))
+        return found
+
+    def extra_items(self, hint: Any) -> Any:
+        """The type of a TypedDict's undeclared keys, or None."""
+        declared = extra_items_of(hint)
+        self.differs_at_level_11 |= declared is not None
+        return declared
+
+    def anything(self) -> Codec:
+        """The codec of `Any`."""
+        return Anything(is_exact=True, keeps_tuples=self.context.is_hashed)
 
     def two_formats(self, hint: Any, exact: Codec, json_codec: Opaque | None) -> Codec:
         """The codec of a type whose data may also have pydantic's format."""
@@ -159,6 +190,10 @@ class Builder:
         # Even with the same tags, release 0.8 may choose another alternative for a value.
         self.differs_at_level_8 = True
         return names if UNION in names else [*map(respelled, names)]
+
+
+def _text_of(found: Any) -> str:
+    return re.sub(r" at 0x\w+", "", repr(found))
 
 
 def unchecked(value: Any) -> Any:

@@ -25,6 +25,7 @@ from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.hints import scope_of
 from pyraft_fast.machines._values.model_codecs import Model, PydanticCodec
 from pyraft_fast.machines._values.pydantic_internals import EXTRA
+from pyraft_fast.machines._values.rare_codecs import OpenDict
 
 UNSTORABLE: Final = (TypeError, NameError, ValueError)
 
@@ -44,7 +45,9 @@ def build_record(builder: Builder, hint: Any, cls: Any) -> Codec:
     key = (hint, has_checks)
 
     outer_classes = (*builder.context.outer_classes, cls)
-    with builder.within(has_checks=has_checks, self_type=hint, outer_classes=outer_classes):
+    with builder.within(
+        has_checks=has_checks, self_type=hint, outer_classes=outer_classes, is_hashed=False
+    ):
         if key not in builder.record_codecs:
             make = partial(_new_record, builder, hint, cls)
             # A model's serializers may write a field whose class we refuse. `or_opaque` then
@@ -67,11 +70,12 @@ def build_self(builder: Builder) -> Codec:
 
 def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
     """Build and register a record's codec."""
-    codec = _without_fields(builder, cls)
+    extra_items = builder.extra_items(hint) if issubclass(cls, dict) else None
+    codec = _without_fields(builder, cls, has_extra_items=extra_items is not None)
     builder.record_codecs[hint, builder.context.has_checks] = codec
 
     try:
-        hints = records.hints_of(hint)
+        hints = builder.field_hints(hint)
         infos = models.fields_of(cls)  # empty unless the class is pydantic's
         fields = []
         for field in records.list_fields(cls):
@@ -94,6 +98,9 @@ def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
     codec.set_fields(fields)
     if isinstance(codec, Model) and codec.takes_any_field:
         _set_extras(builder, codec)
+    if isinstance(codec, OpenDict):
+        with builder.within(scope=(cls, *builder.context.scope), annotations=()):
+            codec.set_extras(builder.build(extra_items))
     codec.is_recursive = any(codec in child.walk(set()) for child in codec.children())
     return codec
 
@@ -103,17 +110,17 @@ def _set_extras(builder: Builder, codec: Model) -> None:
     for cls in takewhile(lambda cls: not models.is_base_model(cls), codec.cls.__mro__):
         if hint := get_annotations(cls, format=Format.FORWARDREF).get(EXTRA):
             scope = (*scope_of(cls, EXTRA), *builder.context.scope)
-            # Extras of any other type stay plain data, with a warning for each that changes.
+            # Extras of any other type must be plain data.
             with builder.within(scope=scope, annotations=()), suppress(*UNSTORABLE):
                 _, value_hint = get_args(builder.resolve(hint).hint)
                 codec.set_extras(builder.build(value_hint))
             return
 
 
-def _without_fields(builder: Builder, cls: Any) -> RecordCodec:
+def _without_fields(builder: Builder, cls: Any, has_extra_items: bool) -> RecordCodec:
     """Create a record's codec, with the settings that follow from its class alone."""
     is_model = models.is_model(cls)
-    codec_class = RecordCodec
+    codec_class = OpenDict if has_extra_items else RecordCodec
     if models.is_validated(cls):
         pydantic_internals.check_pydantic()
         codec_class = builder.model_codec if is_model else PydanticCodec
@@ -125,7 +132,7 @@ def _without_fields(builder: Builder, cls: Any) -> RecordCodec:
 
     codec.is_mutable = not record_classes.is_frozen(cls)
     codec.is_unknown_to_msgspec = is_model
-    codec.has_more_than_fields = is_model and not models.has_only_fields(cls)
+    codec.has_more_than_fields = has_extra_items or (is_model and not models.has_only_fields(cls))
     codec.post_init = record_classes.post_init_of(cls)
     codec.has_custom_output = record_classes.has_custom_output(cls)
     return codec

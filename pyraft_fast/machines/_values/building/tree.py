@@ -10,7 +10,7 @@ from enum import EnumMeta
 from functools import partial
 from typing import Annotated, Any, Union, get_args, get_origin
 
-from pyraft_fast.machines._values import models, validation
+from pyraft_fast.machines._values import known_types, models, validation
 from pyraft_fast.machines._values.building.annotated import build_annotated
 from pyraft_fast.machines._values.building.builder import Builder, OpenAnnotation, unchecked
 from pyraft_fast.machines._values.building.record_types import build_record, build_self
@@ -31,8 +31,10 @@ from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
 from pyraft_fast.machines._values.rare_codecs import (
     Backlink,
     CheckedDeque,
+    CheckedSet,
     Counts,
     DefaultMap,
+    FrozenMap,
     UntypedSet,
 )
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
@@ -103,11 +105,13 @@ class TreeBuilder(Builder):
         if origin is Union:
             return build_union(self, args)
         if origin is tuple and args and args[-1] is not Ellipsis:
-            return TupleCodec([*map(self.build, args)])
+            return self.fixed_tuple(args)
         if origin is Counter:
             return Counts(self.build_key(args[0] if args else Any))
         if origin in COLLECTIONS:
-            return self.collection(COLLECTIONS[origin], self.build(args[0] if args else Any))
+            cls = COLLECTIONS[origin]
+            with self.within(is_hashed=cls in (set, frozenset) or self.context.is_hashed):
+                return self.collection(cls, self.build(args[0] if args else Any))
         if origin in MAPPINGS:
             mapping = DefaultMap if origin is defaultdict else MapCodec
             key, *items = args or (Any, Any)
@@ -119,10 +123,16 @@ class TreeBuilder(Builder):
         if models.is_custom(origin):
             return self._pydantic_class(hint, models.standard_type(origin))
         if hint is Any:
-            return Anything()
+            return self.anything()
         return self.build_other(hint)
 
     # Containers
+
+    def fixed_tuple(self, args: tuple[Any, ...]) -> Codec:
+        """The codec of a tuple with a type for each position."""
+        if any(getattr(arg, "__unpacked__", False) for arg in args):
+            raise TypeError("a tuple cannot have a starred part: nest that, or use a dataclass")
+        return TupleCodec([*map(self.build, args)])
 
     def collection(self, cls: type, item: Codec) -> Codec:
         """The codec of a list, a deque, a set, or a tuple of any length."""
@@ -135,6 +145,8 @@ class TreeBuilder(Builder):
         if cls in (set, frozenset) and Anything in map(type, item.bare.walk(set())):
             self.differs_at_level_8 = True
             return UntypedSet(cls, item)
+        if cls in (set, frozenset) and any(inner.is_mutable for inner in item.bare.walk(set())):
+            return CheckedSet(cls, item)
         return ItemsCodec(cls, item)
 
     def build_key(self, hint: Any) -> Codec:
@@ -143,7 +155,8 @@ class TreeBuilder(Builder):
         A key such as a record is stored as JSON text. So in `str | Point`, we refuse a string that
         would be mistaken for a point.
         """
-        codec = self.build(hint)
+        with self.within(is_hashed=True):
+            codec = self.build(hint)
         # Only a union can mix strings with such keys. In a `Tagged` one, each string is inside a
         # pair, where it cannot be mistaken.
         if not isinstance(codec.bare, Choice) or isinstance(codec.bare, Tagged):
@@ -158,6 +171,20 @@ class TreeBuilder(Builder):
     def build_other(self, hint: Any) -> Codec:
         """The codec of a scalar, of a type with two formats, or else of an opaque type."""
         origin = get_origin(hint) or hint
+        if origin is frozendict:
+            self.differs_at_level_11 = True
+            key, item = get_args(hint) or (Any, Any)
+            with self.within(is_hashed=False):
+                return FrozenMap(self.build_key(key), self.build(item))
+        if origin in known_types.SYNONYMS:
+            self.differs_at_level_11 = True
+            return self.build(known_types.SYNONYMS[origin])
+        known_types.check_standard(origin)
+        return self.scalar_or_two_formats(hint)
+
+    def scalar_or_two_formats(self, hint: Any) -> Codec:
+        """Like `build_other`, for the types that release 0.11 treats as we do."""
+        origin = get_origin(hint) or hint
         if origin in (*ITERABLES, OrderedDict, object):
             return self.or_opaque_on_any_error(
                 hint, partial(self._container_in_two_formats, hint, origin)
@@ -167,12 +194,18 @@ class TreeBuilder(Builder):
     def _scalar(self, hint: Any, origin: Any) -> Codec:
         """A scalar, or else an enum or a `Literal` whose values msgspec refuses."""
         try:
-            return Scalar(hint)
+            return self.scalar(hint)
         except TypeError:
             if origin is not typing.Literal and not isinstance(hint, EnumMeta):
                 raise
         self.differs_at_level_8 = True
         return Members(hint, self.context.place)
+
+    def scalar(self, hint: Any) -> Codec:
+        """The codec of a listed scalar. Raises TypeError for any other type."""
+        codec = Scalar(hint)
+        known_types.check_scalars(hint, codec.infos)
+        return codec
 
     def _container_in_two_formats(self, hint: Any, origin: Any) -> Codec:
         """The codec of an `Iterable`, a `Generator`, an `OrderedDict` or `object`.
@@ -186,10 +219,12 @@ class TreeBuilder(Builder):
             if origin is OrderedDict:
                 exact = MapCodec(self.build_key(args[0]), *map(self.build, args[1:]))
             elif origin is object:
-                exact = Anything()
+                exact = self.anything()
             else:
                 exact = ItemsCodec(list, self.build(args[0]))
-        return self.two_formats(hint, exact, opaque_or_none(hint, self.context.place))
+        # pydantic takes some of the type variables that we have filled in for `Any`.
+        json_codec = None if self.fills_more else opaque_or_none(hint, self.context.place)
+        return self.two_formats(hint, exact, json_codec)
 
     def _pydantic_class(self, hint: Any, standard: Any) -> Codec:
         """The codec of a class with its own pydantic schema.
@@ -208,6 +243,19 @@ class TreeBuilder(Builder):
         return self.checked(
             codec, partial(validation.run_validator, models.adapter(hint).validate_python)
         )
+
+
+class PlainDataBuilder(TreeBuilder):
+    """Builds a graph in which `Any` holds data that other codecs have lowered, and not values."""
+
+    def anything(self) -> Codec:
+        return Anything()
+
+
+class UnfilledBuilder(PlainDataBuilder):
+    """Builds a graph with `Any` for the type variables that release 0.11 does not fill in."""
+
+    fills_all = False
 
 
 def _check_mixed_key(key: Any) -> Any:

@@ -13,7 +13,7 @@ from pyraft_fast.machines._values.plain import decode, encode, plain, rank
 from pyraft_fast.machines._values.purpose import LEGACY_STORE, STORE, Purpose
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
-GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
+GIVEN: Final = "@given"  # lists the fields of a pydantic model that are set
 SEQUENCES: Final = (list, tuple, set, frozenset)
 # The classes that may stand for a list. They include the views of a machine's dict.
 LIST_LIKE: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`

@@ -8,7 +8,7 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 cdef class MapCodec(Codec):
     cdef readonly object key, item
     cdef Codec _key, _item
-    cdef bint _has_compound_keys, _has_warned, _escapes_null
+    cdef bint _has_compound_keys, _escapes_null
     cdef object _key_class
 
     @cython.locals(entries=dict)

@@ -18,7 +18,7 @@ from msgspec import ValidationError
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast._native._msgpack import Reader, Writer
-from pyraft_fast.machines._values import notices
+from pyraft_fast.machines._values import losses, models
 from pyraft_fast.machines._values.codecs.base import Codec, prefix_path, unexpected
 from pyraft_fast.machines._values.codecs.containers import MERGED
 from pyraft_fast.machines._values.codecs.scalars import Scalar
@@ -37,7 +37,6 @@ class MapCodec(Codec):
         self.key, self.item, self._key, self._item = key.bare, item.bare, key, item
         self.is_mutable = True
         self._has_compound_keys = not isinstance(self.key, Scalar)
-        self._has_warned = False
         self._escapes_null = needs_null_escape(self.key)
 
         # Plain `str` and `int` keys are their own data, so no two of them can become one. Only they
@@ -52,6 +51,8 @@ class MapCodec(Codec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not dict and not isinstance(value, abc.Mapping):
+            if purpose.is_exact and models.is_record(type(value)):
+                losses.check_stand_in(type(value), dict)
             return self.lower_other(value, purpose)
 
         # A key of another class than the declared one is converted, and may then collide.
@@ -129,7 +130,7 @@ class MapCodec(Codec):
             return escape_null(data)
         if type(data) is str:
             if self._has_compound_keys and data.startswith(("[", "{")):
-                self._warn_if_misread(key, purpose)
+                self._refuse_misread(key, purpose)
             return data
 
         try:
@@ -164,13 +165,11 @@ class MapCodec(Codec):
             raise ValidationError(f"keys of a dict {MERGED}")
         return items
 
-    def _warn_if_misread(self, key: Any, purpose: Purpose) -> None:
-        """Warn once of a string key that `_lift_key` will take for JSON, as in `str | Point`."""
-        # The state refuses such a key, and a Redis client gets it as it is.
-        is_sent_to_python = purpose.is_call or purpose.is_returned
-        if is_sent_to_python and not self._has_warned and self.key.fits(key):
-            self._has_warned = True
-            notices.warn_json_key(key)
+    def _refuse_misread(self, key: Any, purpose: Purpose) -> None:
+        """Refuse a string key that `_lift_key` would take for JSON, as in `str | Point`."""
+        # The state has its own check, and a Redis client gets the key as it is.
+        if (purpose.is_call or purpose.is_returned) and self.key.fits(key):
+            losses.refuse(f"the key {key!r:.100} would be read as JSON: use only str as keys")
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:
         if type(key) is str and self._has_compound_keys and key.startswith(("[", "{")):

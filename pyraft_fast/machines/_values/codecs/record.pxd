@@ -11,8 +11,9 @@ cdef object UNSET
 
 
 cdef class RecordCodec(RecordLowering):
-    @cython.locals(bound=BoundField, fields=dict)
+    @cython.locals(bound=BoundField, fields=dict, has_given=bint)
     cdef read_regular(self, bytes head, Reader source, Purpose purpose)
+    cdef bint _reads_given(self) except -1
     @cython.locals(
         bound=BoundField, at=Py_ssize_t, items=list, entries=dict, fields=dict, known=Py_ssize_t
     )

@@ -13,17 +13,24 @@ Throughout, `entries` are a record's data by stored name, `fields` are its value
 """
 
 import copy
-from typing import Any
+from typing import Any, Final
 
 from msgspec import UNSET, ValidationError
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Reader
 from pyraft_fast._native._records import values_in_order
+from pyraft_fast._store.rules import EXACT_TYPES
 from pyraft_fast.machines._values import notices, record_checks, record_classes, records
 from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Codec, prefix_path
 from pyraft_fast.machines._values.codecs.record_layout import is_required_in
 from pyraft_fast.machines._values.codecs.record_lowering import RecordLowering
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.pydantic_internals import FIELDS_SET
+
+ENCODED_GIVEN: Final = encode(GIVEN)
+set_attribute: Final = object.__setattr__
 
 
 class RecordCodec(RecordLowering):
@@ -44,12 +51,12 @@ class RecordCodec(RecordLowering):
             purpose.unknown_fields.lifted(
                 self, record, {} if fields is data else self.unknown_in(data)
             )
-        # In a call, even a model without extras must learn from GIVEN which fields are set.
-        return (
-            self.lift_extras(record, data)
-            if self.has_more_than_fields or purpose.is_call
-            else record
-        )
+        # Even a model without extras must learn from its data which fields are set.
+        if self.has_more_than_fields or purpose.is_call:
+            return self.lift_extras(record, data)
+        if self._is_model and fields is not data and entry_allows(EXACT_TYPES):
+            return self.lift_extras(record, data)
+        return record
 
     def make(self, fields: dict[str, Any]) -> Any:
         """An instance that takes over these fields."""
@@ -101,11 +108,11 @@ class RecordCodec(RecordLowering):
 
         The codec of models overrides this, so there are no extras to restore here.
         """
-        record = self.make(self._lift_fields(data, purpose))
+        fields = self._lift_fields(data, purpose)
         entries = self.by_name(data)
-        if purpose.is_text:
-            # This warns only for an attrs class with converters, which we do not run.
-            notices.warn_unconverted(self.cls)
+        if purpose.is_text and hasattr(self.cls, "__attrs_attrs__") and entry_allows(EXACT_TYPES):
+            record_checks.run_converters(self.cls, fields, entries)
+        record = self.make(fields)
 
         for name, tag in self.tag.items():
             if entries.get(name, tag) != tag:
@@ -158,7 +165,8 @@ class RecordCodec(RecordLowering):
         ):
             return None
         start = source.position
-        if not source.take_if(head):
+        has_given = not source.take_if(head)
+        if has_given and not (self._reads_given() and source.take_if(self._head_with_given(head))):
             return None
 
         fields = self._blank.copy()
@@ -170,12 +178,24 @@ class RecordCodec(RecordLowering):
                 fields[bound.name] = bound.codec.read(source, purpose)
         except ValidationError as error:
             raise prefix_path(error, f".{bound.stored_name}") from None
+        if has_given and not source.take_if(ENCODED_GIVEN):
+            source.rewind(start)
+            return None
 
         record = fields if self._rebuild is None else self._rebuild(fields)
-        return self.lift_extras(record, {}) if self.has_more_than_fields else record
+        if has_given:
+            set_attribute(record, FIELDS_SET, set(source.take()))
+        return self.lift_extras(record, None) if self.has_more_than_fields else record
 
-    def lift_extras(self, record: Any, data: dict[str, Any]) -> Any:
-        """Let a model's codec restore extra fields and private attributes. Returns the record."""
+    def _reads_given(self) -> bool:
+        """Whether `read_regular` can take the names in GIVEN as they are."""
+        return self._is_model and not self._is_renamed and entry_allows(EXACT_TYPES)
+
+    def lift_extras(self, record: Any, data: dict[str, Any] | None) -> Any:
+        """Let a model's codec restore all else that it has. Returns the record.
+
+        `data` is None if they have just the declared fields.
+        """
         return record
 
 

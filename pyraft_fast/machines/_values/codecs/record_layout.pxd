@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._msgpack cimport new_writer
+from pyraft_fast._native._msgpack cimport new_reader, new_writer
 from pyraft_fast.machines._values.codecs.base cimport Codec
 
 
@@ -19,13 +19,14 @@ cdef class RecordLayout(Codec):
     cdef public object post_init, unstorable_reason
     cdef object _rebuild, _class, _stand_ins
     cdef bint _is_model, _is_renamed, _takes_init_vars
-    cdef bint _has_fields_in_dict, _forbids_unknown
-    cdef readonly bint takes_any_field
+    cdef bint _has_fields_in_dict, _forbids_unknown, _counts_attributes, _hides_attributes
+    cdef public bint takes_any_field
     cdef bytes _head
-    cdef set _known
+    cdef set _known, _names_set
     cdef list _bound_fields
     cdef readonly dict stored_names
-    cdef dict _blank
+    cdef dict _blank, _longer_heads
     cdef tuple _names, checks
 
+    cdef bytes _head_with_given(self, bytes head)
     cpdef dict by_name(self, data)

@@ -14,12 +14,13 @@ from collections import abc
 from collections.abc import Callable
 from typing import Any
 
-from pyraft_fast._native._msgpack import new_writer
+from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.machines._values import models, record_checks, record_classes, records
 from pyraft_fast.machines._values.codecs.base import GIVEN, SEQUENCES, TAG, Codec, unexpected
 from pyraft_fast.machines._values.codecs.stand_ins import StandIns
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.undeclared_attributes import hides_attributes
 
 
 class BoundField:
@@ -56,6 +57,7 @@ class RecordLayout(Codec):
         self.is_recursive = False
         self.has_custom_output = False  # the class decides which fields Redis clients see
         # A model has extras, `use_enum_values`, private attributes or a hook, for `lift_extras`.
+        # A TypedDict has `extra_items`.
         self.has_more_than_fields = False
         self.unstorable_reason: str | None = None  # set if a field could not get a codec
 
@@ -64,6 +66,10 @@ class RecordLayout(Codec):
         # These raise for an instance that would not come back from its fields alone.
         self.checks = record_checks.checks_of(cls, rebuild)
         self._has_fields_in_dict = record_classes.has_fields_in_dict(cls)
+        # Attributes besides the fields show in the length of some classes' `__dict__`. In others we
+        # must search for them. Most classes with slots can have none.
+        self._counts_attributes = self._has_fields_in_dict or self._is_model
+        self._hides_attributes = hides_attributes(cls, self._counts_attributes)
         self.set_fields([])
 
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
@@ -71,11 +77,15 @@ class RecordLayout(Codec):
         self.fields = [(field, codec.bare) for field, codec in fields]
         self._bound_fields = [BoundField(field, codec, self.is_array) for field, codec in fields]
         self._names = tuple([bound.name for bound in self._bound_fields])
+        self._names_set = {*self._names}
+        self._longer_heads: dict[bytes, bytes] = {}
         self._head = self.head_with(self.tag)
         self._known = {TAG, GIVEN, *self.tag, *[field.stored_name for field, _ in fields]}
         self._blank = dict.fromkeys(self._names)  # copied for each new dict of fields
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
-        self._stand_ins = StandIns(self.cls, fields, self.tag, self.has_more_than_fields)
+        self._stand_ins = StandIns(
+            self.cls, fields, self.tag, self.has_more_than_fields, self.takes_any_field
+        )
         self.stored_names = self._stand_ins.stored_names
 
     def head_with(self, tag: dict[str, Any]) -> bytes:
@@ -90,6 +100,16 @@ class RecordLayout(Codec):
                 out.put(name)
             out.put(value)
         return out.finish()
+
+    def _head_with_given(self, head: bytes) -> bytes:
+        """The `head` of a model whose data end with one more entry, GIVEN."""
+        longer = self._longer_heads.get(head)
+        if longer is None:
+            source, out = new_reader(head, decode), new_writer(encode, False)
+            out.begin_map(source.begin_map() + 1)
+            out.put_encoded(head[source.position :])
+            longer = self._longer_heads[head] = out.finish()
+        return longer
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]

@@ -12,11 +12,14 @@ cdef object UNSET
 cdef class RecordLowering(RecordLayout):
     @cython.locals(bound=BoundField, at=Py_ssize_t, items=list, data=dict, lacks_field=bint)
     cdef _lower_fields(self, value, Purpose purpose)
-    @cython.locals(bound=BoundField, at=Py_ssize_t, items=list)
+    @cython.locals(bound=BoundField, at=Py_ssize_t, items=list, has_unset=bint)
     cdef bint write_regular(self, bytes head, value, Writer out, Purpose purpose) except -1
     @cython.locals(items=list)
     cdef list _regular_items(self, value, Purpose purpose)
     cdef _check_whole(self, value, Purpose purpose)
+    cdef bint _has_attributes(self, value) except -1
+    cdef list _given(self, model)
+    cdef bint _has_unset(self, model, Purpose purpose) except -1
     @cython.locals(bound=BoundField, at=Py_ssize_t, items=list)
     cpdef bint fits(self, value) except -1
     @cython.locals(bound=BoundField, entries=dict, items=list)

@@ -16,14 +16,17 @@ from typing import Any
 
 from msgspec import UNSET, ValidationError
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Writer
 from pyraft_fast._native._records import values_in_order
-from pyraft_fast.machines._values import models, notices
-from pyraft_fast.machines._values.codecs.base import Codec, prefix_path
+from pyraft_fast._store.rules import EXACT_TYPES
+from pyraft_fast.machines._values import losses, models
+from pyraft_fast.machines._values.codecs.base import GIVEN, Codec, prefix_path
 from pyraft_fast.machines._values.codecs.record_layout import RecordLayout, is_required_in
 from pyraft_fast.machines._values.plain import descend
 from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET
+from pyraft_fast.machines._values.undeclared_attributes import has_changed_attributes
 
 
 class RecordLowering(RecordLayout):
@@ -66,8 +69,12 @@ class RecordLowering(RecordLayout):
 
         if purpose.is_strict or purpose.is_call:
             self._check_whole(value, purpose)
-        if self.has_more_than_fields or (self._is_model and purpose.is_call):
+        if self.has_more_than_fields:
             self.lower_extras(value, data, purpose)
+        if self._is_model and (purpose.is_call or self._has_unset(value, purpose)):
+            data[GIVEN] = self._given(value)
+        if self._class is dict and purpose.is_exact:
+            losses.check_undeclared(self.cls, value.keys() - self._blank.keys(), purpose)
         # A converter gets a timer's arguments as plain data, which look like a TypedDict's value.
         # But they also hold the fields of other releases, and those must stay.
         if purpose.is_converted and self._class is dict:
@@ -85,6 +92,23 @@ class RecordLowering(RecordLayout):
             # with.
             purpose.unknown_fields.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
+
+    def _given(self, model: Any) -> list[str]:
+        """The stored names of a model's fields that are set."""
+        names = getattr(model, FIELDS_SET)
+        if self.stored_names:
+            names = [self.stored_names.get(name, name) for name in names]
+        return sorted(names)
+
+    def _has_unset(self, model: Any, purpose: Purpose) -> bool:
+        """Whether a model's data must list the fields that are set, because some are not."""
+        given = getattr(model, FIELDS_SET)
+        # Counting is quicker, unless the set may have the names of extras or of unknown fields.
+        if self.takes_any_field or purpose.unknown_fields is not None:
+            has_all = self._names_set <= given
+        else:
+            has_all = len(given) >= len(self._names)
+        return not has_all and purpose.has_given and entry_allows(EXACT_TYPES)
 
     def _items_of(self, value: Any) -> list[Any]:
         """The values of an instance's fields, with UNSET for those that it lacks."""
@@ -108,9 +132,19 @@ class RecordLowering(RecordLayout):
                 check(value)
         if self._is_model and getattr(value, EXTRA) and not purpose.is_legacy:
             self.check_extras(getattr(value, EXTRA))
+        if purpose.finds_attributes and self._has_attributes(value):
+            raise losses.HasAttributes
+
+    def _has_attributes(self, value: Any) -> bool:
+        """Whether an instance may have more to lose than its fields."""
+        if self._hides_attributes or (
+            self._counts_attributes and len(value.__dict__) != len(self._names)
+        ):
+            return has_changed_attributes(value)
+        return False
 
     def check_extras(self, extras: dict[str, Any]) -> None:
-        """Raise TypeError for a model's extra field that would be lost, or overwrite a real one."""
+        """Raise TypeError for an extra field that would be lost, or overwrite a real one."""
         for name in extras:
             if not self.takes_any_field:
                 raise TypeError(f'{self.cls.__name__} needs extra="allow" to keep {name!r}')
@@ -133,12 +167,13 @@ class RecordLowering(RecordLayout):
         given = type(value)
         is_record = not isinstance(value, dict) and models.is_record(given)
         is_named = is_record or isinstance(value, dict)
+        has_positions = isinstance(value, tuple) or (given is list and purpose.is_exact)
         # The base class knows nothing of fields, so we lower those first where it matters: for a
         # dict or record that is being stored, for a tuple whose positions must match ours, and for
         # a value that is sent to a process that expects the stored names.
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._stand_ins.lower_by_name(value, purpose)
-        elif self.is_array and isinstance(value, tuple) and type(value) is not self.cls:
+        elif self.is_array and has_positions and type(value) is not self.cls:
             value = self._stand_ins.lower_by_position(value, purpose)
         elif is_named and self.takes_stored_names(purpose):
             value = self._stand_ins.lower_to_stored_names(value, purpose)
@@ -148,8 +183,8 @@ class RecordLowering(RecordLayout):
             value = self._stand_ins.without_undeclared(value)
 
         data = Codec.lower_other(self, value, purpose)
-        if is_record and purpose.warns and self._class is not dict:
-            notices.warn_other_class(given, self.cls)
+        if is_record and purpose.is_exact and self._class is not dict:
+            losses.check_stand_in(given, self.cls)
         return data
 
     def _sends_declared_only(self, value: Any, purpose: Purpose) -> bool:
@@ -179,10 +214,6 @@ class RecordLowering(RecordLayout):
         if type(value) is not self._class or self.has_more_than_fields or self.is_recursive:
             return False
 
-        # A decoded model has all its fields set, so one with unset fields would not come back as it
-        # is.
-        if self._is_model and len(getattr(value, FIELDS_SET)) != len(self._bound_fields):
-            return False
         if self._class is dict and len(value) != len(self._bound_fields):
             return False
         items = self._items_of(value)
@@ -202,13 +233,17 @@ class RecordLowering(RecordLayout):
             return False
 
         at = 0
-        out.put_encoded(head)
+        has_unset = self._is_model and self._has_unset(value, purpose)
+        out.put_encoded(self._head_with_given(head) if has_unset else head)
         try:
             for at, bound in enumerate(self._bound_fields):
                 out.put_encoded(bound.encoded_name)
                 bound.codec.write(items[at], out, purpose)
         except ValidationError as error:
             raise prefix_path(error, f".{self._bound_fields[at].shown_name}") from None
+        if has_unset:
+            out.put(GIVEN)
+            out.put(self._given(value))
 
         if purpose.is_strict or purpose.is_call:
             self._check_whole(value, purpose)
@@ -227,7 +262,9 @@ class RecordLowering(RecordLayout):
         # omits fields with `compare=False`, and a model in a call may add GIVEN.
         if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
             return None
-        if self.has_more_than_fields and getattr(value, EXTRA):
+        if self._class is dict and len(value) != len(self._names):
+            return None
+        if self._is_model and self.has_more_than_fields and getattr(value, EXTRA):
             return None
 
         items = self._items_of(value)
@@ -247,4 +284,4 @@ class RecordLowering(RecordLayout):
         """
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
-        """Let a model's codec add to `data`: extra fields, and the list of those that are set."""
+        """Let a model's codec add its extra fields to `data`."""

@@ -23,12 +23,15 @@ cdef class Scalar(Codec):
     cdef _lower_undeclared(self, value, Purpose purpose)
     cdef _spelled(self, value, Purpose purpose)
     cdef _spelled_datetime(self, value, Purpose purpose)
-    cdef _check_readable(self, data, Purpose purpose)
+    cdef _check_readable(self, value, data, Purpose purpose)
+    cdef _check_argument(self, value, data, Purpose purpose)
     cdef _check_zone(self, value, data, Purpose purpose)
     cdef _lift_text(self, str text, Purpose purpose)
 
 
 @cython.final
 cdef class Anything(Scalar):
+    cdef bint _is_exact, _keeps_tuples
+
     cdef lower_by_class(self, value, Purpose purpose)
     cpdef lower_container(self, value, Purpose purpose)

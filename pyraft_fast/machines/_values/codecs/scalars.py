@@ -12,7 +12,7 @@ A pass with `is_legacy` must store and refuse exactly as release 0.6 does, so it
 """
 
 from collections import abc
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from typing import Any, Final
@@ -22,11 +22,20 @@ from zoneinfo import ZoneInfo
 import msgspec
 from msgspec import inspect as msgspec_types
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Reader, Writer, is_decimal
-from pyraft_fast.machines._values import enum_translation, models, standard_values, times
+from pyraft_fast._store.rules import EXACT_TYPES
+from pyraft_fast.machines._values import (
+    enum_translation,
+    known_types,
+    losses,
+    models,
+    standard_values,
+    times,
+)
 from pyraft_fast.machines._values.codecs.base import LIST_LIKE, Codec, shaped_like
-from pyraft_fast.machines._values.plain import decode, descend, encode, plain
-from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.plain import decode, descend, encode, plain, replace_scalars
+from pyraft_fast.machines._values.purpose import CALL, Purpose
 from pyraft_fast.protocol._zoned_times import FOLDED, Real
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
@@ -45,7 +54,10 @@ SPELLED: Final = (float, datetime, Decimal, time)
 
 def _alternatives_of(hint: Any) -> list[Any]:
     """msgspec's description of each type in a union, or of the one type."""
-    whole = msgspec_types.type_info(hint)
+    try:
+        whole = msgspec_types.type_info(hint)
+    except AssertionError:  # it fails so on a class with `*Ts`
+        raise known_types.refusal(hint) from None
     alternatives = []
     for info in getattr(whole, "types", [whole]):
         info = getattr(info, "type", info)  # unwraps msgspec's `Metadata`
@@ -86,11 +98,7 @@ class Scalar(Codec):
             if isinstance(
                 info, msgspec_types.CustomType | msgspec_types.ExtType | msgspec_types.RawType
             ):
-                raise TypeError(
-                    f"a {getattr(info, 'cls', type(info)).__name__} cannot be stored or sent: use "
-                    "numbers, strings, dates, enums, dataclasses, or types that pydantic can write "
-                    "and read, and lists and dicts of these"
-                )
+                raise known_types.refusal(getattr(info, "cls", type(info)))
             if isinstance(info, msgspec_types.EnumType):
                 classes.add(info.cls)
                 self._members.update({member.value: member for member in info.cls})
@@ -145,12 +153,12 @@ class Scalar(Codec):
             return value
         data = self._spelled(value, purpose)
         # msgspec can read the datetimes that it encodes itself, so we check only our own spelling.
-        if cls is datetime and purpose.is_strict and data is not value:
+        if cls is datetime and (purpose.is_strict or purpose.is_exact) and data is not value:
             self._check_zone(value, data, purpose)
         return data
 
     def _check_zone(self, value: Any, data: Any, purpose: Purpose) -> None:
-        """Raise ValidationError for a datetime that could not be read back.
+        """Raise ValidationError or TypeError for a datetime that would not come back as it is.
 
         A named zone that has come back once is remembered, and is not tried again.
         """
@@ -160,11 +168,13 @@ class Scalar(Codec):
         back = self.lift(decode(encode(data)), purpose)
         if type(zone) is ZoneInfo and back.tzinfo is zone:
             self._readable_zones.add(zone)
+        elif purpose.is_exact and (type(zone) is not timezone or type(data) is not str):
+            losses.check_zone(value, back)
 
     def _lower_undeclared(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value whose class the type does not name, such as an int for a float."""
         cls = type(value)
-        if cls is int and self.hint is float:
+        if cls is int and self.hint is float and not (purpose.is_exact and abs(value) > 2**53):
             return value + 0.0 if purpose.is_key else value  # as a key, 1 must look like 1.0
         if (cls is str or cls is int) and value in self._members:
             return value
@@ -190,7 +200,9 @@ class Scalar(Codec):
         else:
             data = self._spelled(value, purpose)
         if purpose.is_strict:
-            self._check_readable(data, purpose)
+            self._check_readable(value, data, purpose)
+        elif purpose.is_exact:
+            self._check_argument(value, data, purpose)
         return plain(data) if purpose.is_local else data
 
     def _spelled(self, value: Any, purpose: Purpose) -> Any:
@@ -243,11 +255,21 @@ class Scalar(Codec):
             return value.isoformat(FOLDED)
         return value
 
-    def _check_readable(self, data: Any, purpose: Purpose) -> None:
+    def _check_readable(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Raise ValidationError or TypeError unless the data of a value fit this type."""
         back = self.lift(decode(encode(data)), purpose)
         if type(back) is Decimal and back.is_nan():  # from a float or a text
             raise TypeError(DECIMAL_NAN)
+        if purpose.is_exact:
+            losses.check_converted(value, back, purpose)
+
+    def _check_argument(self, value: Any, data: Any, purpose: Purpose) -> None:
+        """Raise TypeError for an argument that would arrive changed."""
+        try:
+            back = self.lift(decode(encode(plain(data))), CALL)
+        except (msgspec.ValidationError, OverflowError):  # fmt: skip
+            return  # the receiver refuses it, and names the parameter
+        losses.check_converted(value, back, purpose)
 
     def fits(self, value: Any) -> bool:
         # The flag marks types such as `EmailStr` or `Path`, for which `_classes` describes the
@@ -331,10 +353,15 @@ class Scalar(Codec):
 
 
 class Anything(Scalar):
-    """The codec of `Any`. No type says how to lift its data, so values come back as plain data."""
+    """The codec of `Any`. No type says how to lift its data, so values come back as plain data.
 
-    def __init__(self) -> None:
+    With `is_exact`, a command's value is refused unless it is such data. `keeps_tuples` is for keys
+    and the elements of sets, whose arrays come back as tuples.
+    """
+
+    def __init__(self, is_exact: bool = False, keeps_tuples: bool = False) -> None:
         Scalar.__init__(self, Any)
+        self._is_exact, self._keeps_tuples = is_exact, keeps_tuples
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         data = self.lower_by_class(value, purpose)
@@ -349,6 +376,8 @@ class Anything(Scalar):
             return value
         if not (cls is dict or cls is list or cls is float or purpose.is_legacy):
             value = standard_values.standard(value)
+            if self._is_exact and purpose.is_exact and cls is not bytes:
+                losses.check_untyped(value, purpose, self._keeps_tuples)
         if isinstance(value, LIST_LIKE) or isinstance(value, abc.Mapping):  # noqa: SIM101
             return descend(self.lower_container, value, purpose)
         if cls in BUFFERS:
@@ -368,8 +397,16 @@ class Anything(Scalar):
             name = key
             if type(key) is not str and type(key) is not int and not purpose.is_legacy:
                 name = standard_values.standard(key)
+                if self._is_exact and purpose.is_exact:
+                    ANY_KEY.lower(name, purpose)
             data[name] = self.lower_by_class(item, purpose)
         return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
+        # A Redis client's JSON has decimals for some numbers if its type has a Decimal anywhere.
+        if purpose.is_text and type(data) is not str and entry_allows(EXACT_TYPES):
+            return replace_scalars(data, Decimal, float)
         return data
+
+
+ANY_KEY: Final = Anything(is_exact=True, keeps_tuples=True)

@@ -14,8 +14,8 @@ from typing import Any
 
 from msgspec import ValidationError
 
-from pyraft_fast.machines._values import notices, records
-from pyraft_fast.machines._values.codecs.base import TAG, Codec, prefix_path
+from pyraft_fast.machines._values import losses, notices, records
+from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Codec, prefix_path
 from pyraft_fast.machines._values.purpose import Purpose
 
 
@@ -28,10 +28,12 @@ class StandIns:
         fields: list[tuple[records.RecordField, Codec]],
         tag: dict[str, Any],
         has_more_than_fields: bool,
+        takes_any_field: bool,
     ) -> None:
         self.cls = cls
         self.tag = tag
         self.has_more_than_fields = has_more_than_fields
+        self.takes_any_field = takes_any_field
         self._fields = fields
         self._names = [field.name for field, _ in fields]
         # The stored names of the renamed fields, by their own names.
@@ -74,7 +76,14 @@ class StandIns:
                 f"this {type(value).__name__} has {min(unused, key=str)!r}, where the declared "
                 f"{self.cls.__name__} has {lacking[0]!r}: make one of the declared class from it"
             )
+        if unused and purpose.is_exact and not self.takes_any_field:
+            self._check_unused(type(value), unused, purpose)
         return entries
+
+    def _check_unused(self, given: type, names: set[Any], purpose: Purpose) -> None:
+        """Refuse to drop a stand-in's fields, unless a later version of its class has done so."""
+        if not notices.are_namesakes(given, self.cls):
+            losses.check_undeclared(self.cls, names - {GIVEN}, purpose)
 
     def lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
         """Lower a tuple that stands in for a record that is stored as an array.
@@ -91,6 +100,9 @@ class StandIns:
 
         if self.tag:  # the data begin with the tag, so the positions are not those of the fields
             return tuple(value)
+        if purpose.is_exact and len(value) > len(self._fields):
+            names = getattr(value, "_fields", range(len(value)))[len(self._fields) :]
+            self._check_unused(type(value), {*names}, purpose)
         pairs = zip(self._fields, value, strict=False)
         items = [codec.lower(item, purpose) for (_, codec), item in pairs]
         return (*items, *value[len(items) :])

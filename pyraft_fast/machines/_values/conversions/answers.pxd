@@ -8,3 +8,4 @@ cdef class AnswerConversions(WordConversions):
     cpdef reply(self, value, bint is_typed, bint has_booleans=*)
     cpdef pack_reply(self, value)
     cpdef encode_reply(self, value)
+    cdef bint _is_sampled(self) except -1

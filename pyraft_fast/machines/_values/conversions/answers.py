@@ -26,7 +26,6 @@ from pyraft_fast.machines._values.purpose import (
     SHOW,
     Purpose,
 )
-from pyraft_fast.machines._values.readback import Destination
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import Encoded, unpack_plain
 from pyraft_fast.protocol.replies import Boolean, as_data
@@ -59,7 +58,7 @@ class AnswerConversions(WordConversions):
             data = plain.replace_scalars(data, bool, Boolean if is_exact else int)
 
         if is_typed and self._is_sampled():
-            self._read_back(Destination.ANSWER, value, data)
+            self.readback.check(value, self.take, data)
         # `as_data` keeps a connection from taking an answer like {"quit": True} for an instruction.
         return as_data(data) if type(data) is dict else data
 
@@ -80,7 +79,7 @@ class AnswerConversions(WordConversions):
             return None
         packed = PackedAnswer(out.finish())
         if self._is_sampled():
-            self._read_back(Destination.ANSWER, value, packed)
+            self.readback.check(value, self.take, packed)
         return packed
 
     def encode_reply(self, value: Any) -> Encoded | None:
@@ -97,7 +96,7 @@ class AnswerConversions(WordConversions):
             # A number may have more than 64 bits.
             return None
         if self._is_sampled():
-            self._read_back(Destination.ANSWER, value, encoded)
+            self.readback.check(value, self.take, encoded)
         return encoded
 
     def copy(self, value: Any) -> Any:
@@ -110,8 +109,16 @@ class AnswerConversions(WordConversions):
         except msgspec.ValidationError:
             return data  # `take` will raise the same error, in the caller
         if self._is_sampled():
-            self._read_back(Destination.ANSWER, value, answer)
+            self.readback.check(value, self.take, answer)
         return answer
+
+    def _is_sampled(self) -> bool:
+        """Whether to read the next answer back."""
+        if self.unchecked > 0:
+            self.unchecked -= 1
+            return False
+        self.unchecked = self.readback.next_gap()
+        return True
 
     def take(self, answer: Any) -> Any:
         """Return the value in a result of `reply`, `pack_reply`, `encode_reply` or `copy`."""

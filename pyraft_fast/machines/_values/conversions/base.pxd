@@ -6,14 +6,13 @@ cdef object decode, encode
 
 
 cdef class BaseConversions:
-    cdef public object kind, codec, traits, readback
+    cdef public object kind, codec, traits, readback, unsent_default, unfilled_root
     cdef public Codec root
     cdef public tuple classes
     cdef public Py_ssize_t unchecked
     cdef public bint is_simple, has_limits, has_generated, has_enums, escapes_null
-    cdef public bint has_fallbacks, has_records, has_iterables, has_open_models
+    cdef public bint has_fallbacks, has_records, has_iterables, has_open_models, takes_raw_text
     cdef bint _has_zones, _has_two_formats
 
-    cdef bint _is_sampled(self) except -1
     cdef bytes _to_bytes(self, value, Purpose purpose)
     cdef _from_bytes(self, bytes encoded, Purpose purpose)

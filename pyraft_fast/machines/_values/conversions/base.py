@@ -1,22 +1,14 @@
 """The attributes and steps that all conversions of a type share."""
 
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.codecs.base import Codec
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import Purpose
-from pyraft_fast.machines._values.readback import Destination, ReadBack
+from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._values.traits import Traits
-
-# The method with which a subclass decodes a value at each destination. These are names, because
-# compiled code cannot pass a C method as a value.
-DECODING_METHODS: Final = {
-    Destination.STATE: "fetch",
-    Destination.ARGUMENT: "_arrived",
-    Destination.ANSWER: "take",
-}
 
 
 class BaseConversions:
@@ -30,6 +22,10 @@ class BaseConversions:
         self.codec = root.bare  # without its outermost constraints
         self.traits = traits
         self.is_simple = is_simple
+        # `ValueType` sets these three.
+        self.takes_raw_text = False  # a Redis client's word is the value's bytes, and not base64
+        self.unsent_default: Any = None  # a parameter's default that is no value, as a sentinel
+        self.unfilled_root: Codec | None = None  # the codec with `Any` for some type variables
 
         # Every call needs these traits, and compiled attributes are faster to read.
         self.classes = traits.classes  # of the records inside
@@ -45,25 +41,7 @@ class BaseConversions:
         self._has_two_formats = traits.has_two_formats  # data may be in pydantic's format or ours
 
         self.readback = ReadBack(place, traits.has_iterables)
-        self.unchecked = 0  # values that may still pass before the next one is read back
-
-    def _is_sampled(self) -> bool:
-        """Whether to read the next value back."""
-        if self.unchecked > 0:
-            self.unchecked -= 1
-            return False
-        self.unchecked = self.readback.next_gap()
-        return True
-
-    def _read_back(
-        self, destination: Destination, value: Any, encoded: Any, before: Any = None
-    ) -> None:
-        """Decode a value as its receiver will, and warn if it has changed.
-
-        If a write has loaded the value from the state, `before` has the bytes that it loaded.
-        """
-        read = getattr(self, DECODING_METHODS[destination])
-        self.readback.check(destination, value, read, encoded, before)
+        self.unchecked = 0  # answers that may still pass before the next one is read back
 
     def _to_bytes(self, value: Any, purpose: Purpose) -> bytes:
         out = new_writer(encode, False)

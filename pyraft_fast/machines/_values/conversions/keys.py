@@ -46,7 +46,8 @@ class KeyConversions(AnswerConversions):
 
         # Equal sets must get one name, so their elements are sorted. msgspec sorts with `<`, which
         # gives no fixed order for elements such as sets. `self.plain` sorts their data instead.
-        if self.traits.has_unsortable_sets:
+        # It also turns the keys of a frozendict into texts, which JSON demands.
+        if self.traits.has_unsortable_sets or self.traits.has_frozendicts:
             return self._name_of_data(self.plain(key, has_zones=False))
         try:
             order: Any = "deterministic" if self.traits.has_sets else None

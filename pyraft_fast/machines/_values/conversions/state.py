@@ -16,21 +16,20 @@ import msgspec
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._native._keyspace import storable
-from pyraft_fast.machines._values import standard_values
+from pyraft_fast.machines._values import losses, standard_values
 from pyraft_fast.machines._values.conversions.base import BaseConversions, may_name_zone
 from pyraft_fast.machines._values.enum_fallbacks import merge_changes
 from pyraft_fast.machines._values.iterators import drained
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
     ENCODE,
+    KEEP,
+    KEEP_LIMITED,
     LEGACY_ENCODE,
     LEGACY_STORE,
     LEGACY_STORE_LIMITED,
-    STORE,
-    STORE_LIMITED,
     Purpose,
 )
-from pyraft_fast.machines._values.readback import Destination
 from pyraft_fast.machines._values.two_formats import EXACT
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
@@ -50,7 +49,7 @@ class StateConversions(BaseConversions):
         a ValidationError is excused, unless the type is simple. With `has_limits`, constraints are
         checked too.
         """
-        return self.encoded(value, before, STORE_LIMITED if has_limits else STORE, ENCODE)
+        return self.encoded(value, before, KEEP_LIMITED if has_limits else KEEP, ENCODE)
 
     def encoded(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
         """Like `keep`, with the purposes for encoding with checks and without them."""
@@ -58,9 +57,12 @@ class StateConversions(BaseConversions):
             return self._checked_simple(value, strictly)
         if self.has_iterables:
             value = drained(value)
-        stored = self._encode_if_changed(value, before, strictly, leniently)
-        if self._is_sampled():
-            self._read_back(Destination.STATE, value, stored, before)
+        try:
+            return self._encode_if_changed(value, before, strictly, leniently)
+        except losses.HasAttributes:
+            pass
+        stored = self._encode_if_changed(value, before, strictly.compared(), leniently)
+        losses.check_attributes(value, getattr(self, "fetch"), stored, before)  # noqa: B009 - cpdef
         return stored
 
     def _checked_simple(self, value: Any, purpose: Purpose) -> Any:
@@ -75,8 +77,8 @@ class StateConversions(BaseConversions):
                 if isinstance(value, Enum) and isinstance(value, self.kind):  # like a StrEnum
                     value = standard_values.STANDARD_COPIES[self.kind](value)
             given, value = value, msgspec.convert(value, self.kind)
-            if self._is_sampled():
-                self._read_back(Destination.STATE, given, value)
+            if purpose.is_exact and (type(given) is not int or value != given):
+                losses.check_converted(given, value, purpose)
 
         # "Half a character" is a lone surrogate in a string.
         if not storable(value):
@@ -98,6 +100,9 @@ class StateConversions(BaseConversions):
         except msgspec.ValidationError:
             if type(before) is not bytes:
                 raise
+            unfilled = self.unfilled_root  # see `fetch`
+            if unfilled is not None and encode(unfilled.lower(value, leniently)) == before:
+                return before
             if self._to_bytes(value, leniently) == before:
                 return before
             if self._only_lacks_offsets(before, value):
@@ -135,9 +140,15 @@ class StateConversions(BaseConversions):
             type(stored) is self.kind or type(stored) not in (bytes, int, float)
         ):
             return stored
-        if type(stored) is bytes:
+        if type(stored) is not bytes:
+            return self.root.lift(stored, purpose)
+        try:
             return self._from_bytes(stored, purpose)
-        return self.root.lift(stored, purpose)
+        except msgspec.ValidationError:
+            # Where release 0.11 takes a type variable for `Any`, it stores values of any type.
+            if self.unfilled_root is None:
+                raise
+            return self.unfilled_root.lift(decode(stored), purpose)
 
     def can_fetch(self, stored: Any) -> bool:
         """Whether stored data can be read. A wrong default, as in `phone: str = None`, cannot."""

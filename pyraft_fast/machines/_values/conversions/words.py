@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect as msgspec_types
 
-from pyraft_fast.machines._values import plain
+from pyraft_fast.machines._values import losses, plain
 from pyraft_fast.machines._values.conversions.base import may_name_zone
 from pyraft_fast.machines._values.conversions.state import StateConversions
 from pyraft_fast.machines._values.iterators import drained
@@ -27,10 +27,10 @@ from pyraft_fast.machines._values.purpose import (
     CALL,
     CALL_WITH_OFFSETS,
     PROBE,
+    SEND,
     TEXT,
     Purpose,
 )
-from pyraft_fast.machines._values.readback import Destination
 from pyraft_fast.protocol._plain import PackedArgument
 
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
@@ -40,6 +40,8 @@ INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 PREPARED: Final = b"\xc1prepared\xc1"
 # Begins a word that is text, where it would otherwise be read as JSON. No JSON begins like this.
 VERBATIM: Final = "[\0text\0"
+# The data of an `unsent_default`, for a call that skips its parameter and passes a later one.
+DEFAULT: Final = ["\0default\0"]
 
 
 class WordConversions(StateConversions):
@@ -68,16 +70,21 @@ class WordConversions(StateConversions):
     def plain(self, value: Any, has_zones: bool = True) -> Any:
         """An argument as plain data. Raises TypeError for a value that would arrive changed.
 
-        Without `has_zones`, times keep only their offsets.
+        Without `has_zones`, times keep only their offsets, and no loss is refused.
         """
         if value is None or (self.is_simple and type(value) is self.kind):
             return value
+        if value is self.unsent_default:
+            return [*DEFAULT]
         if self.has_iterables:
             value = drained(value)
-        data = plain.plain(self.root.lower(value, CALL if has_zones else CALL_WITH_OFFSETS))
-        # Without `has_zones`, zones are lost on purpose, which must not cause a warning.
-        if has_zones and self._is_sampled():
-            self._read_back(Destination.ARGUMENT, value, data)
+        try:
+            return plain.plain(self.root.lower(value, SEND if has_zones else CALL_WITH_OFFSETS))
+        except losses.HasAttributes:
+            pass
+        data = plain.plain(self.root.lower(value, SEND.compared()))
+        with suppress(msgspec.ValidationError):  # the receiver reports invalid data
+            losses.check_attributes(value, self._arrived, data, None)
         return data
 
     def _arrived(self, data: Any) -> Any:
@@ -98,6 +105,14 @@ class WordConversions(StateConversions):
 
     def parse(self, word: Any, purpose: Purpose) -> Any:
         """Like `read`, for any purpose. Raises ValidationError, or DecodeError for invalid JSON."""
+        if (
+            self.unsent_default is not None
+            and not purpose.is_text
+            and self.data_in(word) == DEFAULT
+        ):
+            return self.unsent_default
+        if purpose.is_text and self.takes_raw_text and type(word) is str:
+            word = word.encode("utf-8", "surrogateescape")
         if purpose.is_argument and self.is_prepared(word):
             # A prepared word has been validated, so we lift it with CALL, which checks neither
             # validators nor constraints. `lift_as` still notes unknown fields in `purpose`. Do not

@@ -15,6 +15,7 @@ from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.models import is_model
 from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.traits.contents import TypeContents, has_own_tags
@@ -58,7 +59,9 @@ def _is_shown_as_stored(codec: Codec) -> bool:
         # union's record (`has_own_tags`). They may also hold an unmasked secret.
         return not (codec.is_unknown_to_msgspec or has_own_tags(codec))
     is_renamed = any(field.name != field.stored_name for field, _ in codec.fields)
-    return not (is_renamed or codec.is_array or _may_show_other_fields(codec))
+    # A model's data may list the fields that are set.
+    may_list = is_model(codec.cls) and not all(field.is_required for field, _ in codec.fields)
+    return not (is_renamed or may_list or codec.is_array or _may_show_other_fields(codec))
 
 
 def _may_hide_bools(codec: PseudoScalar) -> bool:

@@ -23,6 +23,7 @@ from pyraft_fast.machines._values.codecs.maps import needs_null_escape
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.rare_codecs import FrozenMap
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
 # These opaque types have the same text in every version of Python and pydantic.
@@ -43,7 +44,10 @@ class KeyTraits(TypeContents):
         # Records that differ only in a field with `compare=False` are equal, but their texts
         # differ.
         ignores_fields = not all(field.is_compared for field in self.fields)
-        self.has_spellings = bool(self.scalar_types & VARIOUSLY_SPELLED) or ignores_fields
+        self.has_frozendicts = any(isinstance(codec, FrozenMap) for codec in self.codecs)
+        self.has_spellings = (
+            bool(self.scalar_types & VARIOUSLY_SPELLED) or ignores_fields or self.has_frozendicts
+        )
 
         self.has_sets = any(map(_is_set, self.codecs))
         self.has_changing_text = any(map(_has_changing_text, self.opaque))

@@ -12,12 +12,7 @@ from pyraft_fast.machines._values.codecs import Choice, Codec, Scalar
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
-BYTES: Final = (
-    msgspec_types.BytesType,
-    msgspec_types.ByteArrayType,
-    msgspec_types.MemoryViewType,
-    msgspec_types.AnyType,
-)
+BINARY: Final = (msgspec_types.BytesType, msgspec_types.ByteArrayType, msgspec_types.MemoryViewType)
 
 
 class WordTraits(TypeContents):
@@ -30,6 +25,8 @@ class WordTraits(TypeContents):
         self.takes_json = not isinstance(root, Scalar)
         self.takes_text = _takes_text(root)
         self.takes_bytes = _takes_bytes(root)
+        kinds = self.scalar_types - {msgspec_types.NoneType}
+        self.is_bytes = isinstance(root, Scalar) and bool(kinds) and kinds <= {*BINARY}
 
 
 def _takes_text(codec: Codec) -> bool:
@@ -49,4 +46,7 @@ def _takes_text(codec: Codec) -> bool:
 def _takes_bytes(codec: Codec) -> bool:
     """Whether bytes may be a value of this type."""
     members = codec.members if isinstance(codec, Choice) else [codec]
-    return any(isinstance(member, Scalar) and member.allows(*BYTES) for member in members)
+    return any(
+        isinstance(member, Scalar) and member.allows(*BINARY, msgspec_types.AnyType)
+        for member in members
+    )

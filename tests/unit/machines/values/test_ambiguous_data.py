@@ -65,14 +65,11 @@ def test_earlier_levels_store_nan_in_a_key_behind_a_quote(level):
 
 
 @pytest.mark.parametrize("way", [sent, answered])
-def test_a_string_key_that_becomes_a_tuple_is_reported(way, caplog):
+def test_a_string_key_that_becomes_a_tuple_is_refused(way):
     mixed = dict[str | tuple[int, int], int]
     way(mixed, {"a": 1, (1, 2): 2})
-    assert not caplog.messages
-
-    way(mixed, {"[1,2]": 1})
-    (message,) = caplog.messages
-    assert message.startswith("the key '[1,2]' ")
+    with pytest.raises(TypeError, match="use only str as keys"):
+        way(mixed, {"[1,2]": 1})
 
 
 class Device:

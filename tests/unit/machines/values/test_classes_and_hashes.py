@@ -16,7 +16,7 @@ from pyraft_fast._store.agreement import Agreement
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._feed.frozen import FrozenItems
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.values.ways import answered, form_of, sent, stored
+from tests.unit.machines.values.ways import answered, form_of, replaying, sent, stored
 
 RECORDS = {
     "dataclass": lambda name: make_dataclass(name, [("rate", float)], frozen=True),
@@ -57,28 +57,25 @@ def test_a_record_of_an_earlier_version_becomes_its_namesake(caplog):
 
 
 @pytest.mark.parametrize("style", RECORDS)
-def test_a_converted_record_is_reported_once_without_sampling(style, caplog):
+def test_a_record_of_another_class_is_refused(style):
     payment, refund = twins(style)
-    form = form_of(list[payment])
-    form.unchecked = 100
-    assert type(form.fetch(form.keep([refund(rate=1.5)] * 2))[0]) is payment
-    (message,) = caplog.messages
-    assert message.startswith("a Refund comes back as the declared Payment")
+    with pytest.raises(TypeError, match="a Refund would come back as Payment"):
+        form_of(list[payment]).keep([refund(rate=1.5)])
 
 
-def test_a_converted_key_is_reported(caplog):
+def test_a_converted_key_is_refused():
     payment, refund = twins("dataclass")
-    bench_of(payment, int)(lambda m: m.t.update({refund(1.5): 1}))
-    assert "a Refund comes back as the declared Payment" in caplog.text
+    with pytest.raises(TypeError, match="a Refund would come back as Payment"):
+        bench_of(payment, int)(lambda m: m.t.update({refund(1.5): 1}))
 
 
 @pytest.mark.parametrize("level", [8, 9])
-def test_earlier_levels_take_the_first_equal_alternative_and_warn(level, caplog):
+def test_earlier_levels_take_the_first_equal_alternative(level):
     payment, refund = twins("tuple")
     bench = bench_of(str, list[payment] | list[refund], level)
-    bench(lambda m: m.t.update(a=[refund(1.5)]))
+    with replaying(level):
+        bench(lambda m: m.t.update(a=[refund(1.5)]))
     assert bench(lambda m: type(m.t["a"][0])) is payment
-    assert "a Refund comes back" in caplog.text
 
 
 class Page:

@@ -1,7 +1,7 @@
 """A value that fits its type comes back equal. One that cannot is refused, and never changed."""
 
 from collections import OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import InitVar, dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -155,25 +155,6 @@ def test_an_iterable_argument_may_be_a_generator_that_ends() -> None:
     assert sent(Iterable[int], (n for n in (1, 2))) == [1, 2]
     with pytest.raises(TypeError, match="at most"):
         sent(Iterable[int], count())
-
-
-@pytest.mark.parametrize(("kind", "value"), [(Any, [Decimal(1)]), (Sequence[int], (1, 2))])
-def test_a_value_that_becomes_plain_data_is_reported(caplog, kind: Any, value: Any) -> None:
-    stored(kind, [1, 2])
-    assert not caplog.text
-    stored(kind, value)
-    assert "declare its own type" in caplog.text
-
-
-def test_a_private_attribute_that_is_not_stored_is_reported(caplog) -> None:
-    class Session(BaseModel):
-        _visits: int = 0
-
-    session = stored(Session, Session())
-    assert not caplog.text
-    session._visits += 1
-    stored(Session, session)
-    assert "'_visits', so that is not stored" in caplog.text
 
 
 def test_use_enum_values_holds_inside_a_list() -> None:

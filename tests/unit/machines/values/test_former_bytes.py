@@ -78,5 +78,5 @@ def test_a_member_whose_value_is_none_stays_one(caplog):
     assert form.fetch(former_type(form).keep(answer.UNKNOWN)) is answer.UNKNOWN
     assert stored(answer | None, answer.UNKNOWN) is answer.UNKNOWN
     assert not caplog.messages
-    stored(answer | None, None)
-    assert "comes back as the declared Answer" in caplog.text
+    with pytest.raises(TypeError, match="None would come back as <Answer"):
+        stored(answer | None, None)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.arguments import ArgumentIntake
 from pyraft_fast.machines._values.value_type import ValueType
 from tests.unit.machines.bench import Bench, machine
@@ -96,7 +97,7 @@ def test_a_change_through_any_helper_is_stored_without_a_warning(kind: Any, capl
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_a_change_to_what_the_hook_sets_is_reported(is_new: bool, caplog) -> None:
+def test_a_change_to_what_the_hook_sets_is_refused(is_new: bool) -> None:
     @dataclass
     class Account:
         def __post_init__(self) -> None:
@@ -105,9 +106,8 @@ def test_a_change_to_what_the_hook_sets_is_reported(is_new: bool, caplog) -> Non
     run = Bench(machine({"t": dict[int, Account]}))
     if not is_new:
         run(lambda m: m.t.setdefault(1, Account()))
-    assert not caplog.messages
-    run(lambda m: m.t.setdefault(1, Account()).history.append("paid"))
-    assert caplog.messages == ["Account does not declare 'history', so that is not stored"]
+    with pytest.raises(CommandError, match=r"Account\.history is not a field"):
+        run(lambda m: m.t.setdefault(1, Account()).history.append("paid"))
 
 
 @pytest.mark.parametrize("kind", [Order, ModelOrder])
@@ -122,7 +122,7 @@ def test_the_log_of_release_0_8_keeps_its_effect(kind: Any) -> None:
 @pytest.mark.parametrize(
     "name, use", [("push", lambda log: log.push("a")), ("ids", lambda log: next(log.ids))]
 )
-def test_a_lost_change_to_a_bound_method_or_a_counter_is_reported(name, use, caplog) -> None:
+def test_a_lost_change_to_a_bound_method_or_a_counter_is_refused(name, use) -> None:
     @dataclass
     class Log:
         lines: list[str]
@@ -133,6 +133,5 @@ def test_a_lost_change_to_a_bound_method_or_a_counter_is_reported(name, use, cap
 
     run = Bench(machine({"t": dict[int, Log]}))
     run(lambda m: m.t.setdefault(1, Log([])).push("first"))
-    assert not caplog.messages
-    run(lambda m: use(m.t[1]))
-    assert caplog.messages == [f"Log does not declare {name!r}, so that is not stored"]
+    with pytest.raises(CommandError, match=f"Log.{name} is not a field"):
+        run(lambda m: use(m.t[1]))

@@ -1,6 +1,7 @@
 """Values whose stored form could be read as something else come back equal, or are refused."""
 
 from collections import Counter, deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import date
 from typing import Any
@@ -55,7 +56,7 @@ def test_a_list_that_a_set_can_hold_stays_a_list():
 @pytest.mark.parametrize(
     ("kind", "value", "advice", "advised"),
     [
-        (set, {Point(1)}, r"set\[Point\]", set[Point]),
+        (set, {Point(1)}, "declare its own type", set[Point]),
         (dict[str | tuple[int, int], int], {"[1,2]": 1}, "only str", dict[str, int]),
         (Counter[str | Point], {"{name}": 1}, "only str", Counter[str]),
         (deque[dict[str, int]], [{"@maxlen": 0}, {"a": 1}], "a list", list[dict[str, int]]),
@@ -77,7 +78,7 @@ def test_level_8_stores_and_reads_them_as_its_release_did():
 
 
 def test_a_record_that_would_lose_its_hash_is_refused():
-    with pytest.raises(CommandError, match="which a set cannot hold"):
+    with pytest.raises(CommandError, match="a tuple would come back as a list"):
         stored(set[Route], {Route(((1, 2),))})
 
 
@@ -109,7 +110,7 @@ def test_a_key_does_not_find_the_item_of_one_with_the_same_text():
         bench(lambda m: m.t.get(7))
 
 
-def test_a_stored_value_that_cannot_be_read_is_reported(caplog):
-    with pytest.raises(TypeError, match="unhashable"):
-        stored(set[list[int]], [[1]])
-    assert "a stored value cannot be read back (TypeError)" in caplog.text
+@pytest.mark.parametrize(("kind", "value"), [(set[list[int]], [[1]]), (set[Sequence[int]], {(1,)})])
+def test_a_set_that_could_not_be_read_is_refused(kind, value):
+    with pytest.raises(CommandError, match="without a hash: declare a tuple"):
+        stored(kind, value)

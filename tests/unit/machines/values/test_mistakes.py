@@ -5,7 +5,7 @@ from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
-from typing import Literal, NamedTuple, TypedDict
+from typing import ClassVar, Literal, NamedTuple, TypedDict
 from uuid import UUID
 
 import pytest
@@ -74,7 +74,7 @@ def test_an_attribute_without_an_annotation_is_not_dropped_in_silence() -> None:
         run(lambda m: setattr(m.t["a"], "state", "paid"))
 
 
-@pytest.mark.parametrize(("default", "value"), [(Decimal(0), Decimal(1)), ((), (1,)), ([], [1])])
+@pytest.mark.parametrize(("default", "value"), [(Decimal(0), Decimal(1)), ((), (1,)), ([0], [1])])
 def test_such_an_attribute_may_have_any_type(default, value) -> None:
     record = make_dataclass("Record", [("n", int)], namespace={"more": default})
     run = Bench(machine({"t": dict[str, record]}))
@@ -169,17 +169,18 @@ def test_the_log_names_a_hook_that_leaves_a_stored_record_half_built(caplog) -> 
     assert "hook of Sailing raised ValueError('in the past')" in caplog.text
 
 
-def test_the_log_names_a_list_that_all_records_would_share(caplog) -> None:
-    ValueType(make_dataclass("Sailing", [("day", int)], namespace={"pax": []}), "a field")
-    assert "Sailing does not declare 'pax', so that is not stored" in caplog.text
+def test_a_list_that_all_records_would_share_is_refused() -> None:
+    with pytest.raises(ConfigError, match=r"all instances share Sailing\.pax.*ClassVar"):
+        ValueType(make_dataclass("Sailing", [("day", int)], namespace={"pax": []}), "a field")
+    advised = [("day", int), ("pax", ClassVar[list[str]], [])]
+    ValueType(make_dataclass("Sailing", advised, namespace={"CACHE": {}}), "a field")
 
 
-def test_the_log_names_a_key_that_a_typed_dict_does_not_store(caplog) -> None:
+def test_a_key_that_a_typed_dict_does_not_declare_is_refused() -> None:
     run = Bench(machine({"t": dict[int, Line]}))
     run(lambda m: m.t.update({1: {"item": "pen"}}))
-    assert "does not declare" not in caplog.text
-    run(lambda m: m.t[1].update(paid=True))
-    assert "M.t: its type does not declare 'paid'" in caplog.text
+    with pytest.raises(CommandError, match="Line does not declare 'paid'"):
+        run(lambda m: m.t[1].update(paid=True))
 
 
 def test_commands_whose_names_differ_only_in_case_are_refused() -> None:
@@ -243,7 +244,7 @@ def test_a_default_for_a_field_that_an_older_nodes_answer_lacks_is_logged(caplog
 @pytest.mark.parametrize(
     ("kind", "key", "twin"),
     [
-        (date, date(2026, 1, 5), "2026-01-05"), (str, "2026-01-05", date(2026, 1, 5)),
+        (date, date(2026, 1, 5), "2026-01-05"),
         (Decimal, Decimal("1.5"), "1.50"), (UUID, UUID(int=7), str(UUID(int=7))),
         (tuple[int, date], (1, date(2026, 1, 5)), (1, "2026-01-05")),
     ],
@@ -334,9 +335,8 @@ def test_a_stored_signaling_nan_does_not_stop_an_index() -> None:
 
 
 @pytest.mark.parametrize("kind", [tuple, list])
-def test_the_extra_items_for_a_named_tuple_are_logged(caplog, kind) -> None:
+def test_the_extra_items_for_a_named_tuple_are_refused(kind) -> None:
     run = Bench(machine({"t": dict[str, NamedTuple("Place", [("room", int), ("shelf", int)])]}))
     run(lambda m: m.t.update(a=kind((1, 2))))
-    assert not caplog.text
-    run(lambda m: m.t.update(a=kind((1, 2, 3))))
-    assert "Place does not declare '[2]'" in caplog.text
+    with pytest.raises(CommandError, match="Place does not declare 2"):
+        run(lambda m: m.t.update(a=kind((1, 2, 3))))

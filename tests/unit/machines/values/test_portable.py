@@ -19,7 +19,7 @@ from pyraft_fast.machines._versions.labels import labels
 from pyraft_fast.machines._versions.schema import describe
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.specimens import SPECIMENS, Comment, Mixed, Rate
-from tests.unit.machines.values.ways import answered, form_of, sent
+from tests.unit.machines.values.ways import answered, form_of, replaying, sent
 
 Json = TypeAliasType("Json", "dict[str, Json] | list[Json] | str | int | None")
 Nested = Union[int, list["Nested"]]  # noqa: UP007
@@ -60,7 +60,8 @@ def entry(kind: Any, value: Any) -> dict[str, Any]:
 def test_a_type_is_described_and_stored_as_ever(name: str, caplog) -> None:
     kind, value = VALUES[name]
     expected = json.loads(STORED.read_text())[name]
-    assert entry(kind, value) == expected
+    with replaying(11):  # later, a model's data also say which of its fields are set
+        assert entry(kind, value) == expected
     assert form_of(kind).fetch(bytes.fromhex(expected["bytes"])) == value
     assert sent(kind, value) == answered(kind, value) == value
     assert not caplog.messages

@@ -258,8 +258,8 @@ def test_stored_texts_are_not_parsed_without_a_converter(is_migrated: bool) -> N
         run = Bench(shop(hint), before=run).migrate()
 
 
-def test_a_misspelled_field_in_a_copy_is_logged(caplog) -> None:
+def test_a_misspelled_field_in_a_copy_is_refused() -> None:
     order = pydantic.create_model("Order", price=(int, 0))
     run = Bench(machine({"t": dict[str, order]}))
-    run(lambda m: m.t.update(a=order().model_copy(update={"prize": 9})))
-    assert "Order does not declare 'prize'" in caplog.text
+    with pytest.raises(CommandError, match=r"Order\.prize is not a field"):
+        run(lambda m: m.t.update(a=order().model_copy(update={"prize": 9})))

@@ -7,6 +7,7 @@ from functools import reduce
 from typing import Any, Generic, TypeVar
 
 import attrs
+import msgspec
 import pytest
 
 from pyraft_fast import Machine, Table, read, write
@@ -296,13 +297,14 @@ def test_a_value_that_grows_deeper_is_refused_while_it_can_still_be_read() -> No
     assert read_below(40)
 
 
-def test_the_log_says_that_a_redis_clients_record_skips_the_converters_of_attrs(caplog) -> None:
+def test_the_converters_of_attrs_take_effect_once_on_a_redis_clients_record() -> None:
     @attrs.define
     class Rental:
         boat: str = attrs.field(converter=str.upper)
+        cents: int = attrs.field(default=0, converter=lambda euros: euros * 100)
 
     form = ValueType(Rental, "rental")
-    assert form.read(form.plain(Rental("k1")), True).boat == "K1"
-    assert not caplog.text
-    assert [form.read('{"boat":"k1"}').boat for _ in range(2)] == ["k1", "k1"]
-    assert caplog.text.count("it must send converted values") == 1
+    assert form.read(form.plain(Rental("k1", 2)), True) == Rental("k1", 2)
+    assert [form.read(f'{{"boat":"{boat}"}}').boat for boat in ("k1", "K1")] == ["K1", "K1"]
+    with pytest.raises(msgspec.ValidationError, match=r"Rental\.cents changes its own result"):
+        form.read('{"boat":"k1","cents":2}')

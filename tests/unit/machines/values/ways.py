@@ -1,9 +1,12 @@
 """The ways that a value takes: into the state, as an argument, and as an answer."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from pydantic import create_model
 
+from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast.machines._values.arguments import ArgumentIntake
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.value_type import ValueType
@@ -27,6 +30,16 @@ def sent(kind: Any, value: Any) -> Any:
 def answered(kind: Any, value: Any) -> Any:
     form = form_of(kind)
     return form.take(form.reply(value, True, True))
+
+
+@contextmanager
+def replaying(level: int) -> Iterator[None]:
+    """Act as in a write that a handler has called, in a log entry of this level."""
+    begin_entry(level)
+    try:
+        yield
+    finally:
+        end_entry()
 
 
 def model(kind: Any, default: Any = ..., **config: Any) -> Any:

@@ -54,19 +54,19 @@ def by_field(paths: dict[str, Any]) -> dict[str, Any]:
 def record(kinds: dict[str, Any]) -> Any:
     own = {name: record(it) if name == "home" else it for name, it in by_field(kinds).items()}
     declared = [(name, kind | None, None) for name, kind in own.items()]
-    names = {"kinds": kinds, "own": own}
+    names = {"KINDS": kinds, "OWN": own}
     return make_dataclass("Row", [("ticks", int, 0), *declared], namespace=names)
 
 
 def made(row: Any, values: dict[str, Any]) -> Any:
     given = by_field(values).items()
-    return row(**{name: made(row.own[name], it) if name == "home" else it for name, it in given})
+    return row(**{name: made(row.OWN[name], it) if name == "home" else it for name, it in given})
 
 
 def changed(tables: Tables, rng: Random) -> Tables:
     """The dicts with one of them, or one field of its records, added, removed or changed."""
     tables, title, name = dict(tables), rng.choice("ab"), rng.choice([*KINDS])
-    kinds = dict(tables.pop(title).kinds if title in tables else {})
+    kinds = dict(tables.pop(title).KINDS if title in tables else {})
     if rng.random() < 0.7:
         kinds[name] = rng.choice(KINDS[name])
     else:
@@ -78,7 +78,7 @@ def copying(old: Any, new: Any) -> Any:
     """A converter that passes on whatever both classes have."""
 
     def convert(value):
-        return new(**{name: getattr(value, name) for name in old.own.keys() & new.own.keys()})
+        return new(**{name: getattr(value, name) for name in old.OWN.keys() & new.OWN.keys()})
 
     convert.__annotations__ = {"value": old}
     return convert
@@ -100,7 +100,7 @@ class History:
     def release(self) -> None:
         tables = changed(self.tables, self.rng)
         title, name = self.rng.choice("ab"), self.rng.choice([*OWN])
-        is_dropped = title in tables and name not in tables[title].kinds and self.rng.random() < 0.3
+        is_dropped = title in tables and name not in tables[title].KINDS and self.rng.random() < 0.3
         self.deploy(tables, drops=[f"{title}[].{name}"] * is_dropped)
         self.releases.append(tables)
         for item in self.stored[title].values() if is_dropped else ():
@@ -117,9 +117,9 @@ class History:
             body["convert"] = converts(title, source)(copying(old[source], new[title]))
             items, stored[source] = stored[source], {}
             lost = {*stored[title]} | {n for it in items.values() for n in it} - {
-                *old[source].kinds
+                *old[source].KINDS
             }
-            kept = new[title].kinds
+            kept = new[title].KINDS
             stored[title] = {key: {n: it[n] for n in it if n in kept} for key, it in items.items()}
         elif rng.random() < 0.3:
             drops, stored[title] = [title], {}
@@ -131,14 +131,14 @@ class History:
     def use(self, title: str) -> None:
         """Add an item, change all items in place, and compare them."""
         row, self.serial = self.tables[title], self.serial + 1
-        values = {name: value_of(kind, self.rng) for name, kind in row.kinds.items()}
+        values = {name: value_of(kind, self.rng) for name, kind in row.KINDS.items()}
         self.bench(lambda m: getattr(m, title).update({str(self.serial): made(row, values)}))
         self.stored[title][str(self.serial)] = {name: meaning(values[name]) for name in values}
         assert self.bench(lambda m: {*getattr(m, title)}) == {*self.stored[title]}
         for key, wanted in self.stored[title].items():
             with suppress(TryAgain):
                 found = self.bench(lambda m, key=key: ticked(getattr(m, title)[key]))
-                for path in wanted.keys() & row.kinds.keys():
+                for path in wanted.keys() & row.KINDS.keys():
                     assert meaning(attrgetter(path)(found)) == wanted[path]
                     self.compared += 1
 

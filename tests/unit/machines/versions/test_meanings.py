@@ -109,26 +109,23 @@ def test_a_member_of_a_str_enum_finds_its_equal_key() -> None:
     assert holding(int, 7)(lambda m: (member in m.t, m.t.get(member))) == (True, 7)
 
 
-def test_an_attribute_that_an_argument_loses_is_logged(caplog) -> None:
+def test_an_attribute_that_an_argument_would_lose_is_refused() -> None:
     class Airport(account()):  # without @dataclass
         terminal: str = "none"
 
     ride = Airport(1)
     ValueType(Airport, "an argument").plain(ride)
-    assert not caplog.messages
     ride.terminal = "T2"
-    ValueType(Airport, "an argument").plain(ride)
-    assert caplog.messages == ["Airport does not declare 'terminal', so that is not sent"]
+    with pytest.raises(TypeError, match=r"Airport\.terminal is not a field"):
+        ValueType(Airport, "an argument").plain(ride)
 
 
-def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
-    holding(account(), {"cents": 1, "rights": 7})
+def test_whatever_would_not_be_stored_as_it_was_given_is_refused() -> None:
+    with pytest.raises(CommandError, match="Account does not declare 'rights'"):
+        holding(account(), {"cents": 1, "rights": 7})
     record = account()
-    holding(record, record(1))(lambda m: setattr(m.t["a"], "is_closed", True))
-    assert caplog.messages == [
-        "Account does not declare 'rights', so that is not stored",
-        "Account does not declare 'is_closed', so that is not stored",
-    ]
+    with pytest.raises(CommandError, match=r"Account\.is_closed is not a field"):
+        holding(record, record(1))(lambda m: setattr(m.t["a"], "is_closed", True))
 
 
 def test_a_snapshot_keeps_no_change_to_a_field_that_was_never_set() -> None:
@@ -226,9 +223,9 @@ def test_an_async_method_under_a_decorator_does_not_count_as_done() -> None:
         bench(lambda m: m.timers.fire(m, *m.timers.earliest(bench.store.wall_ms, 1)[0]))
 
 
-def test_a_value_that_becomes_text_is_logged(caplog) -> None:
-    assert holding(int | str, Decimal(5))(lambda m: m.t["a"]) == "5"
-    assert "a Decimal comes back as text" in caplog.text
+def test_a_value_that_would_become_text_is_refused() -> None:
+    with pytest.raises(CommandError, match="a Decimal would come back as str"):
+        holding(int | str, Decimal(5))
 
 
 def test_a_converter_must_take_or_drop_the_data_of_a_removed_field() -> None:
@@ -558,7 +555,7 @@ def test_a_converter_of_timers_passes_on_an_earlier_member_by_its_name() -> None
         (list[str] | date | str, date(2027, 3, 1)),
     ],
 )
-def test_a_converter_of_timers_passes_on_a_union_whose_members_look_alike(caplog, kind, value):
+def test_a_converter_of_timers_passes_on_a_union_whose_members_look_alike(kind, value):
     def step(old: Timer) -> Timer:
         return replace(old)
 
@@ -568,7 +565,6 @@ def test_a_converter_of_timers_passes_on_a_union_whose_members_look_alike(caplog
         cluster.upgrade(second)
         cluster.pass_time(101)
         assert cluster[second].get() == [repr(value)]
-    assert "comes back as text" not in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,158 @@
+"""Refuses a value that would lose something when it is stored or sent as an argument.
+
+A value of exactly the declared classes loses nothing, and never gets here. The codecs call these
+functions on their slow paths, in a pass with `is_exact`.
+
+A value may become its declared type if that keeps all of it. So a tuple may stand for a list, a
+dict for a record, 1 for 1.0, and a text for the UUID that it spells. `Any` declares no type to
+become, so there a value must come back equal.
+
+A write that a handler calls runs again when its entry is replayed, and must succeed as it did then.
+So nothing is refused in an entry below EXACT_TYPES.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sized
+from datetime import datetime
+from decimal import Decimal
+from numbers import Number
+from typing import Any, Final
+
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._store.rules import EXACT_TYPES
+from pyraft_fast.machines._values import models, notices, record_classes
+from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
+from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison, Difference
+from pyraft_fast.machines._values.plain import decode, encode, plain
+from pyraft_fast.machines._values.purpose import Purpose
+
+# The attributes of one value are compared with at most this many that it was loaded with.
+EARLIER_VALUES_MAX: Final = 1000
+ZONE_ADVICE: Final = "declare datetime itself, and use zoneinfo.ZoneInfo(name) as its tzinfo"
+
+
+class HasAttributes(Exception):
+    """Ends a pass that has met attributes besides a record's fields; see `check_attributes`."""
+
+
+class Loss(TypeError):
+    """A value would not come back whole."""
+
+
+def refuse(problem: str) -> None:
+    """Raise Loss, unless an old entry is being applied."""
+    if entry_allows(EXACT_TYPES):
+        raise Loss(problem)
+
+
+def check_untyped(value: Any, purpose: Purpose, keeps_tuples: bool) -> None:
+    """Refuse an object in `Any` that is not plain data. The caller checks those inside it."""
+    if isinstance(value, Mapping | list | bytearray | memoryview | TableKeys | TableValues):
+        return
+    if type(value) is tuple and keeps_tuples:
+        return
+    back: Any = []
+    if not isinstance(value, tuple | set | frozenset):
+        back = decode(encode(plain(value) if purpose.is_call else value))
+        if (back == value) is True or value != value:  # NaN equals nothing
+            check_zone(value, back)
+            return
+    refuse(
+        f"a {type(value).__name__} would come back as {_plain_name(back)}: declare its own type "
+        "in place of Any, or convert it first"
+    )
+
+
+def check_converted(value: Any, back: Any, purpose: Purpose) -> None:
+    """Refuse a scalar that has changed by becoming its declared type."""
+    # A text is parsed. An argument may also be a number where a Redis client would send one.
+    is_input = type(value) is str or (purpose.is_call and type(value) is int)
+    if type(back) is float and isinstance(value, int | Decimal) and back != value:
+        name = type(value).__name__
+        refuse(f"this {name} would be rounded: declare {name} in place of float, or convert it")
+    elif not is_input and Comparison(value, back).differences:
+        check_zone(value, back)
+        refuse(
+            f"a {type(value).__name__} would come back as {type(back).__name__}: convert it first"
+        )
+
+
+def check_zone(value: Any, back: Any) -> None:
+    """Refuse a datetime that comes back at the same instant, but without its zone."""
+    if isinstance(value, datetime) and isinstance(back, datetime):
+        for difference in Comparison(value, back).differences:
+            if difference.change is Change.ZONE:
+                refuse(f"a datetime would lose its time zone: {ZONE_ADVICE}")
+
+
+def check_stand_in(given: type, declared: type) -> None:
+    """Refuse a record of another class, unless its name shows that it is an earlier version."""
+    if not notices.are_namesakes(given, declared):
+        refuse(
+            f"a {given.__name__} would come back as {declared.__name__}: convert it first, or "
+            "declare a union of both"
+        )
+
+
+def check_undeclared(cls: type, names: Iterable[Any], purpose: Purpose) -> None:
+    """Refuse to store the keys of a dict for which its record class has no fields.
+
+    An argument leaves them out, as a Redis client's does, since it may be a visitor's JSON.
+    """
+    for name in sorted(names, key=str):
+        if purpose.is_call:
+            notices.warn_undeclared(cls, name, "sent")
+        else:
+            refuse(f"{cls.__name__} does not declare {name!r:.100}: declare it, or leave it out")
+
+
+def check_attributes(value: Any, read: Callable[[Any], Any], encoded: Any, before: Any) -> None:
+    """Refuse a value if the program has set an attribute that is not a field of its record.
+
+    `read(encoded)` loads the value again. If a write has fetched it, `before` has the bytes that it
+    was loaded from.
+
+    An attribute that differs need not be a loss. Suppose a hook sets `self.total`, and a write adds
+    a line. `total` is then merely stale: it is still as it was loaded, and the next load computes
+    it anew. A new record was never loaded, so we trust its hook with all but the attributes that it
+    leaves empty, such as `self.history = []`.
+    """
+    if not entry_allows(EXACT_TYPES):
+        return
+    comparison = Comparison(value, read(encoded))
+    changed = [one for one in comparison.differences if one.owner in comparison.attributes]
+    if not changed:
+        return
+
+    # Two loads also show which attributes differ each time, such as the time of loading.
+    earlier = Comparison(None, None) if before is None else Comparison(read(before), read(before))
+    varying = {difference.owner for difference in earlier.differences}
+    budget = EARLIER_VALUES_MAX
+    for difference in changed:
+        loaded = earlier.attributes.get(difference.owner, [])
+        budget -= len(loaded)
+        if loaded and budget >= 0:
+            is_kept = any(comparison.matches(difference.given, other) for other in loaded)
+        else:
+            is_kept = _is_derived(difference)
+        if difference.owner and not (is_kept or difference.owner in varying):
+            cls, name = difference.owner
+            refuse(
+                f"{cls.__name__}.{name} is not a field, so its value would be lost: declare it as "
+                "one, or compute it in a property"
+            )
+
+
+def _is_derived(difference: Difference) -> bool:
+    """Whether a hook computes an attribute at each load."""
+    _, owner, given, back = difference
+    if owner is None or back is ABSENT or not record_classes.has_hook(owner[0]):
+        return False
+    # A private attribute that comes back with its declared default has not been set by the hook.
+    if models.is_model(owner[0]) and models.is_initial(*owner, back):
+        return False
+    is_empty = back is None or (isinstance(back, Sized) and not len(back))
+    return given is ABSENT or not (is_empty or (isinstance(back, Number) and not back))
+
+
+def _plain_name(back: Any) -> str:
+    return "text" if type(back) is str else f"a {type(back).__name__}"
