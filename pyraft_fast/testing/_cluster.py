@@ -499,10 +499,10 @@ class Cluster:
         """Run the loop, without polls, until it is idle. Raises RaftException if a node failed."""
         if self._timeline.running_thread:  # we are inside the loop, which goes on when we return
             return
-        self._timeline.run(self._events.is_due)
+        self._run_loop()
         while self._events.is_due():
             self._events.run()
-            self._timeline.run(self._events.is_due)
+            self._run_loop()
 
         # A node turns anything that a handler raises into an error reply. But Ctrl-C or
         # `pytest.fail` is meant for the test, so we raise it again here.
@@ -515,6 +515,12 @@ class Cluster:
             # Reading `exit_status` also keeps a failure from becoming the exit status of pytest.
             if replica.state.has_failed and replica.node.exit_status:
                 raise RaftException(f"node {replica.number} has failed: {replica.node.exit_reason}")
+
+    def _run_loop(self) -> None:
+        """Run the loop in this thread, until it is idle or a program's callback is due."""
+        for replica in self._replicas:
+            replica.reserve_data()
+        self._timeline.run(self._events.is_due)
 
     # Comparing
 

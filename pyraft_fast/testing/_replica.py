@@ -328,6 +328,13 @@ class InProcessReplica(NodeService):
         self.node.machines.feed.keep()
         self.node._sender = SimulatedSender(self.node, self.loop)
 
+    def reserve_data(self) -> None:
+        """Let only the loop change the data, as on a real node. The caller is about to run it."""
+        self.node.store.tracker.reserve(self._is_outside_loop)
+
+    def _is_outside_loop(self) -> bool:
+        return self.group.timeline.running_thread != threading.get_ident()
+
     def open(self) -> None:
         """Mark the node as started and begin its periodic work, but open no ports."""
         self.state.started.set(True)

@@ -260,3 +260,24 @@ def test_a_cluster_takes_the_place_of_the_node_of_a_program(tmp_path: Path) -> N
             assert refuses(ConfigError, lambda: cluster.replace(node))
         assert type(node) is Shop and node.nid == "shop" and not node.shutdown_flag
     assert not (tmp_path / "data").exists()
+
+
+def push_job(node: Any, words: Any) -> None:
+    node.data.setdefault("jobs", []).append(words[1])
+
+
+def test_only_handlers_change_the_data_as_on_a_real_node() -> None:
+    def try_changes() -> None:
+        cluster.send("push", "a")  # this thread has run the loop last
+        with pytest.raises((TypeError, RuntimeError), match="only a handler that writes"):
+            cluster.node.data["jobs"].pop()
+        with pytest.raises(RuntimeError, match="only a handler that writes"):
+            cluster.node.data["jobs"] = []
+
+    with Cluster(handlers={"push": [push_job, "we", 1, 1]}) as cluster:
+        try_changes()
+        with ThreadPoolExecutor() as pool:
+            pool.submit(try_changes).result()
+        cluster.restart()
+        try_changes()
+        assert cluster.node.data["jobs"] == ["a", "a", "a"]
