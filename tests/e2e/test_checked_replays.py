@@ -99,6 +99,11 @@ def test_a_single_node_takes_other_results_only_when_told_to(shop, tmp_path):
     assert shop.client().get("ann") == "85"
     assert "accepting the new results" in shop.text()
 
+    shop.kill()
+    shop.flags = []
+    eventually(shop.start(env={"RATE": "7"}).is_ready, what=shop.text)
+    assert shop.client().get("ann") == "85", "the accepted entry has not run again"
+
 
 def test_a_backup_is_counted_like_a_status_and_restored_from_a_pipe(shop, tmp_path):
     with Client(shop.addr) as client:

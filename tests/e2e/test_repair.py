@@ -167,6 +167,12 @@ def test_one_command_accepts_a_replay_that_differs_everywhere(
         assert eventually(lambda node=node: ask(node, "PAY", "b"), what=made.tails)
     assert value_of(made, "b") == "80"
 
+    for node in made.nodes:
+        node.kill()
+    for node in made.nodes:
+        node.start()
+    assert value_of(made, "a") == "80"
+
 
 @needs_cli
 @pytest.mark.parametrize("way", ["undo", "flag", "recover"])

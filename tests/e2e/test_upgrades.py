@@ -136,6 +136,11 @@ def test_a_node_alone_says_what_its_changed_program_lacks_and_may_go_on_anyway(
     node.start("--accept-changes")
     with node.client() as client:
         assert eventually(lambda: client.get("tea"), what=node.text) == "120"
+    node.kill()
+    node.flags = []
+    node.start()
+    with node.client() as client:
+        assert eventually(lambda: client.get("tea"), what=node.text) == "120"
     # After a clean stop, none of it has to be replayed.
     assert node.stop() == 0
     node.program = [str(programs["first"])]

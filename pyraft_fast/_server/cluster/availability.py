@@ -63,6 +63,12 @@ class Availability:
         self._reader, self._read_queue, self._proposer = reader, reader.read_queue, reader.proposer
         self.is_current = False  # it has caught up with the log since its data were replaced
         self._barrier: Barrier | None = None
+        self.has_unsaved_results = False  # an operator has accepted them, and no snapshot has them
+
+    def set_unsaved_results(self, is_unsaved: bool) -> None:
+        """Hold clients while a restart would lose the results that an operator has accepted."""
+        self.has_unsaved_results = is_unsaved
+        self.update_loading()
 
     def role_changed(self) -> None:
         self.update_serving()
@@ -103,7 +109,8 @@ class Availability:
         self._sweep_soon()
 
     def _holds_clients(self) -> bool:
-        return self._is_blocked() or self._monitor.is_undecided or not self._state.is_whole()
+        is_uncertain = self._monitor.is_undecided or self.has_unsaved_results
+        return self._is_blocked() or is_uncertain or not self._state.is_whole()
 
     def _is_blocked(self) -> bool:
         """Whether the log contains, or may soon contain, commands that this program cannot run.

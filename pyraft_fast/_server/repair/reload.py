@@ -12,6 +12,8 @@ becomes the source for the others. It does so:
 - with an operator's consent (RAFT.ACCEPT or `--accept-changes`), if the log now has other results
   than those that were acknowledged.
 
+The log cannot reproduce accepted results, so that node serves only once a snapshot has them.
+
 A `Stuck` note soon expires, so each `poll` repeats ours. It has the entry, an address and a *rank*:
 
     CANNOT_GO_ON    the node lacks the handler, or has stopped in the middle of the entry
@@ -32,10 +34,12 @@ from pyraft_fast._server.cluster.availability import Availability, Standing
 from pyraft_fast._server.digests.peers import CANNOT_GO_ON, MAY_GO_ON, NEEDS_CONSENT, Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.apply_stall import dev_advice
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._store.repairs import nothing_to_accept
 from pyraft_fast.errors import CommandError
+from pyraft_fast.future import Future
 
 POLL_SECONDS: Final = 0.1
 ASK_SECONDS: Final = 2.0  # between requests for a snapshot
@@ -76,12 +80,15 @@ class Reload:
         link: Link,
         standing: Standing,
         availability: Availability,
+        saving: SnapshotScheduler,
         resume_log: Callable[[], None],
     ) -> None:
         self._host, self._loop, self._settings, self._link = host, loop, settings, link
         self._state, self._roles, self._stall = standing.state, standing.roles, standing.stall
         self._versions, self._peers = standing.versions, standing.monitor.peers
         self._availability, self._resume_log = availability, resume_log
+        self._saving = saving
+        self._snapshot: Future | None = None  # the one that is saving accepted results
         self._error: CannotApply | None = None  # the stall that the following fields refer to
         self._since = self._ask_at = 0.0  # when the stall began, and when to ask next
         self._asks = 0
@@ -90,6 +97,11 @@ class Reload:
         self._last_logged = ""  # the last message, which polling must not repeat
         self._stuck: set[str] = set()  # the other voters that stood still at the last poll
         self._quiet_until = 0.0  # no advice is logged before then
+
+    def begin(self) -> None:
+        """Under `--accept-changes`, a single node takes new results without ever stalling."""
+        if self._settings.accept_changes:
+            self._availability.set_unsaved_results(True)
 
     def poll(self, error: CannotApply) -> None:
         """Take the next step to end a stall. `ApplyStall` calls this many times a second."""
@@ -243,8 +255,29 @@ class Reload:
         self.allow_snapshot()
         self._error, self._keeps_own_data, self._ask_at = error, True, 0.0
         self._versions.chooser.set_lenient(True)
+        self._snapshot = None  # one that has begun already lacks these results
+        self._availability.set_unsaved_results(True)
 
     def second_passed(self) -> None:
-        """End the effect of `accept` once the node has caught up, so it covers no later change."""
-        if self._versions.chooser.is_lenient and self._availability.is_current and not self._stall:
+        """Once the node has caught up, end the effect of `accept`, and save its results."""
+        if self._stall or not self._availability.is_current:
+            return
+        if self._versions.chooser.is_lenient:
             self._versions.chooser.set_lenient(False)
+        if self._availability.has_unsaved_results and self._snapshot is None:
+            self._snapshot = Future(("snapshot",))
+            self._snapshot.add_serving_callback(self._snapshot_ended)
+            self._saving.want(self._snapshot, None)
+
+    def _snapshot_ended(self, snapshot: Future) -> None:
+        """Let clients in, or have `second_passed` try again."""
+        if snapshot is not self._snapshot or self._state.is_ending():
+            return
+        self._snapshot = None
+        if not isinstance(snapshot.value, Exception):
+            self._availability.set_unsaved_results(False)
+            return
+        text = f"no clients are served until the accepted results are saved: {snapshot.value}"
+        self._log_once(self._host.log_error, text)
+        if not self._versions.announcer.has_others:
+            self.allow_snapshot()

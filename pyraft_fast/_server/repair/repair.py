@@ -99,6 +99,7 @@ class Repair:
     def begin(self) -> None:
         """Act on repair entries from now on. Tools that replay a node's files do not call this."""
         self._repairs.attach_node(on_entry=self._on_entry, accept=self._accept)
+        self._reload.begin()
 
     def _accept(self) -> None:
         """Let this node's data count, at the risk of acknowledged results. This is RAFT.ACCEPT."""

@@ -64,7 +64,14 @@ class ClusterSubsystem(Subsystem):
             host, loop, standing, paths.reader, context.sweep_soon, owner
         )
         self.reload = Reload(
-            host, loop, settings, context.link, standing, self.availability, owner.resume_log
+            host,
+            loop,
+            settings,
+            context.link,
+            standing,
+            self.availability,
+            log.saving,
+            owner.resume_log,
         )
         self.repair = Repair(
             host,

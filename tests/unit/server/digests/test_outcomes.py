@@ -21,6 +21,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.comparer import DigestReport
 from pyraft_fast._server.digests.running_digest import SAMPLED, Sum
 from pyraft_fast._server.process.shutdown import ShutdownSequence
+from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast._storage.outcomes import RECORD_BYTES
 from pyraft_fast._store.agreement import AGREE, LEVEL, Agreement
@@ -200,6 +201,27 @@ def test_accepted_changes_stay_accepted(tmp_path: Path) -> None:
     failure, warnings = replay(tmp_path, log, accept_changes=True)
     assert not failure and "'bank.pay' has another outcome" in warnings
     assert replay(tmp_path, log) == ("", "")
+
+
+def test_accepted_results_are_served_only_once_a_snapshot_has_them(tmp_path: Path) -> None:
+    log = FakeLog()
+    with started(tmp_path, log) as node, node.client() as client:
+        client.ask("assign a")
+    OUTSIDE["fee"] = 20
+    failures = []
+
+    def fail(writer: SnapshotWriter, *_: object) -> None:
+        failures.append("no room")
+        writer._finish("no room")
+
+    with contextlib.ExitStack() as full_disk:
+        full_disk.enter_context(patch.object(SnapshotWriter, "start", fail))
+        with started(tmp_path, log, accept_changes=True) as node, node.client() as client:
+            eventually(lambda: failures)
+            assert client.ask("SET b 1").startswith("-LOADING")
+            full_disk.close()
+            eventually(lambda: client.ask(f"LINDEX a {LARGE}") == 20)
+            assert service(node).saving.index > 0
 
 
 def test_a_changed_time_zone_is_noticed(tmp_path: Path) -> None:
