@@ -26,7 +26,7 @@ monitor.HALT_SECONDS = 1.5  # naming the handler takes an answer from another no
 
 
 def do_stamp(node, words):
-    node.data[words[1]] = time.monotonic_ns()
+    node.data[words[1]] = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
     return True
 
 

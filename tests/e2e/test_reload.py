@@ -433,7 +433,7 @@ def test_the_advice_for_a_skipped_breakpoint_works_on_kept_data(tmp_path: Path) 
 
 
 def test_each_mistake_is_reported_once(tmp_path: Path) -> None:
-    clock = "page, time.monotonic_ns())"
+    clock = "page, time.clock_gettime_ns(time.CLOCK_MONOTONIC))"
     with Session(tmp_path, "--dir data orders.py") as dev:
         dev.expect(READY)
         dev.edit('print("hanging")', "pirnt()")

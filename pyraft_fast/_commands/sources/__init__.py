@@ -26,7 +26,10 @@ it might use. That is a *guess*, and the user gets a warning that names it.
 A second, narrower search finds the code that surely runs, so that a program can be refused for it:
 
     calls.py              follows the calls from any function
+    fields.py             finds the default factories that a call of a dataclass runs
+    aliases.py            says which lasting objects, such as the data, an expression stands for
     flow.py               says whether a value in that code can reach the data or the answer
+    leftovers.py          finds the values that a handler takes over from earlier calls
     determinism.py        the mistakes of write handlers, such as `time.time()`
     machine_flow.py       the same question for a machine, whose data are its fields
     machine_mistakes.py   the mistakes of machines, such as ids from a global counter

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._commands.sources.calls import CALLABLES, Reached
 from pyraft_fast._commands.sources.flow import Flow
 from pyraft_fast._commands.sources.handlers import code_of, names_for
+from pyraft_fast._commands.sources.leftovers import Leftovers
 from pyraft_fast._commands.sources.modules import Place, SourceModule
 from pyraft_fast._commands.sources.names import Names
 from pyraft_fast._commands.spec import CommandSpec, Source, declared
@@ -46,7 +47,12 @@ SECRET: Final = Mistake(
 )
 VARIABLE: Final = Mistake(
     "changes a variable that a restart resets",
-    "Keep the value in node.data, or use functools.cache for one that is only computed once",
+    "Keep the value in node.data. For one that is computed from its arguments alone, and never "
+    "changed, use functools.cache",
+)
+KEPT: Final = Mistake(
+    "uses a value from node.data that is kept between calls",
+    "That is no longer the stored value, so fetch it from node.data in each call",
 )
 
 # The functions of libraries that are a mistake
@@ -62,6 +68,13 @@ FUNCTIONS: Final = {
     **dict.fromkeys(("uuid.uuid1", "uuid.uuid4", "uuid.uuid6", "uuid.uuid7"), ID),
     **dict.fromkeys(("os.urandom", "os.getrandom", "random.SystemRandom"), SECRET),
 }  # fmt: skip
+# These clocks are meant for timing, so they are a mistake only if the source shows a value stored.
+STOPWATCHES: Final = (
+    "time.monotonic",
+    "time.monotonic_ns",
+    "time.perf_counter",
+    "time.perf_counter_ns",
+)
 # These are one only if they get no more than so many arguments: no time, or no seed.
 WITHOUT_ARGUMENT: Final = {
     **dict.fromkeys(("time.asctime", "time.ctime", "time.gmtime", "time.localtime"), (CLOCK, 0)),
@@ -125,10 +138,19 @@ class _Search:
         self._flow = Flow(names, reached)
 
     def mistakes(self) -> Iterator[tuple[Mistake, Place]]:
+        leftovers = Leftovers(self._names, self._reached, self._flow)
+        yield from ((KEPT, place) for place in leftovers.kept())
+        yield from ((VARIABLE, place) for place in leftovers.counters())
         for module, node in self._reached.nodes:
             if self._assigns_lasting_variable(module, node):
-                yield VARIABLE, (module, module.statement(node))
+                if not self._flow.is_in_logger(module, node):
+                    yield VARIABLE, (module, module.statement(node))
             elif isinstance(node, ast.Call):
+                meanings = self._reached.meanings(module, node.func)
+                if any(one in STOPWATCHES for one in meanings) and self._flow.is_stored(
+                    module, node
+                ):
+                    yield CLOCK, (module, node)
                 for mistake, place in self._draws(module, node):
                     name = getattr(node.func, "attr", getattr(node.func, "id", ""))
                     matters = name in CHANGING_DRAWS or self._flow.matters(module, node)
@@ -176,10 +198,11 @@ class _Search:
         calls = (node for _, node in self._reached.nodes if isinstance(node, ast.Call))
         return any(call.args and ast.unparse(call.func) == seed for call in calls)
 
-    def _mistakes_of_factory(self, module: SourceModule, factory: ast.AST) -> Iterator[Mistake]:
+    def _mistakes_of_factory(self, module: SourceModule, factory: ast.expr) -> Iterator[Mistake]:
         for meaning in self._reached.meanings(module, factory):
             if isinstance(meaning, str):
-                yield from filter(None, [_mistake_of(meaning, 0)])
+                whole = self._reached.whole_call(module, ast.Call(factory, [], []))
+                yield from filter(None, [_mistake_of(meaning, len(whole.args))])
             elif isinstance(meaning[1], CALLABLES):
                 reached = Reached(self._names, [meaning], [])
                 flow = Flow(self._names, reached)
@@ -189,7 +212,8 @@ class _Search:
 
 
 def _mistakes_of_call(reached: Reached, module: SourceModule, call: ast.Call) -> Iterator[Mistake]:
-    count = len(call.args) + len(call.keywords)
+    whole = reached.whole_call(module, call)
+    count = len(whole.args) + len(whole.keywords)
     for meaning in reached.meanings(module, call.func):
         if isinstance(meaning, str) and (mistake := _mistake_of(meaning, count)):
             yield mistake

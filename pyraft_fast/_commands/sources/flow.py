@@ -5,13 +5,23 @@
 
 A value *matters* unless all that is made of it ends in output, such as logging or metrics. We
 follow it through variables, attributes of `self`, and the parameters and results of functions.
+
+A program's own logger is as free as a library's, except that it must not *store* the value.
 """
 
 import ast
+from collections.abc import Iterator
 from typing import Final
 
 from pyraft_fast._commands.fingerprint import package
-from pyraft_fast._commands.sources.calls import CALLABLES, CONSTRUCTORS, Reached, is_logging
+from pyraft_fast._commands.sources.aliases import NODE, Aliases
+from pyraft_fast._commands.sources.calls import (
+    CALLABLES,
+    CONSTRUCTORS,
+    Reached,
+    is_logging,
+    parameter_for,
+)
 from pyraft_fast._commands.sources.changes import chain_from
 from pyraft_fast._commands.sources.modules import Place, SourceModule, Variable
 from pyraft_fast._commands.sources.names import Names
@@ -28,6 +38,7 @@ OUTPUT_METHODS: Final = (
 )
 # The functions of other libraries are taken for output if their result is not used.
 CHANGING_LIBRARIES: Final = ("bisect", "heapq", "operator")
+STORING_METHODS: Final = ("call", "request", "set_ttl")  # of the node
 
 
 class Flow:
@@ -37,17 +48,46 @@ class Flow:
         self._names = names
         self._reached = reached
         self._nodes = {node for _, node in reached.nodes}
+        self.aliases = Aliases(names, reached)
 
     def matters(self, module: SourceModule, node: ast.AST) -> bool:
         """Whether the value of an expression may reach the data or the answer."""
+        ends = self._ends(module, node)
+        return any(not self.is_in_logger(*end) or self._stores(*end) for end in ends)
+
+    def is_stored(self, module: SourceModule, node: ast.AST) -> bool:
+        """Whether the source shows that the value of an expression goes into the data."""
+        return any(self._stores(*end) for end in self._ends(module, node))
+
+    def is_in_logger(self, module: SourceModule, node: ast.AST) -> bool:
+        functions = (one for one in module.scopes(node) if one in self._reached.functions)
+        return next(functions, None) in self._reached.loggers
+
+    def _ends(self, module: SourceModule, node: ast.AST) -> Iterator[Place]:
+        """The expressions with a value from which we cannot follow it further."""
         waiting, seen = [(module, node)], {node}
         while waiting:
-            following = self._next(*waiting.pop())
+            following = self._next(*(current := waiting.pop()))
             if following is None:
-                return True
+                yield current
+                continue
             waiting += [one for one in following if one[1] in self._nodes and one[1] not in seen]
             seen.update(place[1] for place in following)
-        return False
+
+    def _stores(self, module: SourceModule, node: ast.AST) -> bool:
+        """Whether an expression is assigned to the data, or passed to them or to a command."""
+        match module.parents[node]:
+            case ast.Call(ast.Attribute(holder, name)) if name in STORING_METHODS:
+                return any(path.root == NODE for path in self.aliases.paths(module, holder))
+            case ast.Call(callee, arguments):  # `jobs.append(x)`, or `heappush(jobs, x)`
+                holders = [getattr(callee, "value", callee), *arguments[:1]]
+            case ast.Assign(targets):
+                holders = targets
+            case ast.AnnAssign(target) | ast.AugAssign(target):
+                holders = [target]
+            case _:
+                return False
+        return any(self._is_data(module, one) for one in holders if one is not node)
 
     def _next(self, module: SourceModule, node: ast.AST) -> list[Place] | None:
         """The expressions that get a value next. Returns None if it matters right here."""
@@ -69,29 +109,46 @@ class Flow:
                 uses = self._after_assignment(module, [target])
                 return None if uses is None else [*uses, (module, parent)]
             case ast.If(_, body, others):
-                return [] if all(self._only_reports(module, one) for one in body + others) else None
+                return self._after_test(module, body + others)
             case ast.stmt():
                 return None
         return [(module, parent)]
+
+    def _after_test(self, module: SourceModule, branches: list[ast.stmt]) -> list[Place] | None:
+        """A test affects what its branches assign, as in `if took > self.longest`."""
+        targets: list[ast.expr] = []
+        for statement in branches:
+            if self._only_reports(module, statement):
+                continue
+            match statement:
+                case ast.Assign(assigned, value) if not _has_call(value):
+                    targets += assigned
+                case ast.AugAssign(target, _, value) if not _has_call(value):
+                    targets.append(target)
+                case _:
+                    return None
+        return self._after_assignment(module, targets)
 
     def _after_argument(
         self, module: SourceModule, call: ast.Call, argument: ast.AST
     ) -> list[Place] | None:
         statement = module.parents[call]
         own = [one for one in self._reached.meanings(module, call.func) if not isinstance(one, str)]
-        if own and all(isinstance(one[1], CALLABLES) for one in own) and not is_logging(statement):
+        if own and all(isinstance(one[1], CALLABLES) for one in own):
             uses: list[Place] = []
+            whole = self._reached.whole_call(module, call)
             for holder, function in own:
-                name = parameter_for(holder, function, call, argument)
+                name = parameter_for(holder, function, whole, argument)
                 if name is None:
-                    return None
+                    return [] if is_logging(statement) else None
                 uses += self._names.uses(Variable(holder, function, name))
             return uses
 
         if self._is_output(module, statement):
             return []
         if isinstance(statement, ast.Expr):  # it is called for its effect, so it keeps the value
-            return self._reads_of(module, call.func)
+            is_stored = self._stores(module, argument)
+            return None if is_stored else self._reads_of(module, call.func)
         return None if _is_on_node(call) else [(module, call)]
 
     def _after_assignment(
@@ -100,9 +157,11 @@ class Flow:
         uses: list[Place] = []
         for target in targets:
             match target:
+                case ast.Attribute() | ast.Subscript() if self._is_data(module, target):
+                    return None
                 case ast.Name():
                     uses += self._names.uses(module.variable(target))
-                case ast.Attribute(ast.Name("self" | "node"), name):
+                case ast.Attribute(ast.Name("self" | "cls" | "node"), name):
                     # A new object whose class never reads the attribute is a record to store.
                     is_new = getattr(next(module.scopes(target)), "name", "") in CONSTRUCTORS
                     if is_new and not any(map(_is_read, module.mentions[name])):
@@ -120,7 +179,11 @@ class Flow:
         Returns None unless that object is surely the program's own, and no part of the data.
         """
         root = root_of(target)
-        if self._is_global(module, root):
+        if self._is_data(module, getattr(target, "value", target)):
+            return None
+        if isinstance(root, ast.Name) and self._is_new_container(module, root, target):
+            reads = self._names.uses(module.variable(root))
+        elif self._is_global(module, root):
             targets = self._names.resolve(module, root)
             variables = [one for one in targets if isinstance(one, Variable)]
             reads = [use for variable in variables for use in self._names.uses(variable)]
@@ -129,11 +192,27 @@ class Flow:
         else:
             attribute = module.parents.get(root)
             values = self._reached.values(module, attribute) if attribute else []
+            if getattr(root, "id", "") == "node" and isinstance(attribute, ast.Attribute):
+                members = self._names.node_members(attribute.attr)
+                values = [(holder, getattr(one, "value", one)) for holder, one in members]
             is_own = any(isinstance(value, (ast.List, ast.Dict, ast.Call)) for _, value in values)
             if not (is_own and isinstance(attribute, ast.Attribute)):
                 return None
             reads = self._attribute_reads(attribute.attr)
         return [place for place in reads if _is_read(chain_from(*place)[-1])]
+
+    def _is_data(self, module: SourceModule, node: ast.AST) -> bool:
+        return any(path.is_data for path in self.aliases.paths(module, node))
+
+    def _is_new_container(self, module: SourceModule, name: ast.Name, target: ast.AST) -> bool:
+        """Whether `target` is an item or method of a local variable such as `order = {}`."""
+        variable = module.variable(name)
+        if variable.scope not in self._reached.functions or module.parents[name] is not target:
+            return False
+        match [module.parents[binding] for binding in variable.bindings]:
+            case [ast.Assign([_], ast.Dict() | ast.List())]:
+                return True
+        return False
 
     def _attribute_reads(self, name: str) -> list[Place]:
         return [
@@ -184,33 +263,14 @@ class Flow:
                 case ast.If(test) | ast.IfExp(test) | ast.BoolOp(ast.Or(), [test, *_]):
                     tests += ast.walk(test) if test is not outer else ()
         names = {test.id for test in tests if isinstance(test, ast.Name)}
-        calls = [call for _, call in self._reached.calls.get(function, ())]
+        calls = [
+            self._reached.whole_call(holder, call) if isinstance(call, ast.Call) else call
+            for holder, call in self._reached.calls.get(function, ())
+        ]
         return function not in self._reached.entries and any(
             all(_passes(module, function, call, name) for call in calls)
             for name in names & _optional_parameters(function)
         )
-
-
-def parameter_for(
-    module: SourceModule, function: ast.AST, call: ast.Call, argument: ast.AST
-) -> str | None:
-    """The name of the parameter that gets an argument, or None if the source does not tell."""
-    if not isinstance(function, CALLABLES):
-        return None
-    declared = function.args
-    names = [one.arg for one in declared.posonlyargs + declared.args]
-    if isinstance(argument, ast.keyword):
-        is_named = argument.arg in names + [one.arg for one in declared.kwonlyargs]
-        return argument.arg if is_named else getattr(declared.kwarg, "arg", None)
-
-    if any(isinstance(one, ast.Starred) for one in call.args):
-        return None
-    is_bound = isinstance(module.parents[function], ast.ClassDef) and names[:1] in (
-        ["self"],
-        ["cls"],
-    )
-    position = is_bound + [one is argument for one in call.args].index(True)
-    return names[position] if position < len(names) else getattr(declared.vararg, "arg", None)
 
 
 def _passes(module: SourceModule, function: ast.AST, call: ast.AST, name: str) -> bool:
@@ -233,6 +293,10 @@ def root_of(node: ast.AST) -> ast.AST:
     while isinstance(node, (ast.Attribute, ast.Subscript, ast.Call)):
         node = node.func if isinstance(node, ast.Call) else node.value
     return node
+
+
+def _has_call(node: ast.AST) -> bool:
+    return any(isinstance(part, ast.Call) for part in ast.walk(node))
 
 
 def _is_read(node: ast.AST) -> bool:

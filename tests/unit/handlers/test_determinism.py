@@ -92,6 +92,67 @@ CLOCK = Clock()
 FIXED = FixedClock()
 STEPS = {{"stamp": stamp}}
 
+class Audit:
+    def __init__(self):
+        self.flushed = 0
+    def log(self, node, at):
+        node.data.setdefault("audit", []).append(at)
+    def warn(self, node, text):
+        node.call("rpush", "audit", f"{{time.time()}} {{text}}")
+    def info(self, node, text):
+        if time.time() - self.flushed > 1:
+            sys.stderr.flush()
+            return
+        print(node.nid, len(node.data), stamp(), text)
+
+audit = Audit()
+utc_now = functools.partial(datetime.now, UTC)
+hour_of = functools.partial(time.strftime, "%H")
+greet = functools.partial(say, "hello")
+
+class Entity:
+    def __init__(self):
+        self.key = uuid4()
+
+class User(Entity):
+    def __init__(self, name):
+        super().__init__()
+        self.name = name
+
+@dataclass(kw_only=True)
+class Record:
+    id: UUID = field(default_factory=uuid4)
+
+@dataclass
+class Invoice(Record):
+    cents: int
+
+@dataclass
+class Numbered(Record):
+    id: int = 0
+
+def retry(action, on_error=None):
+    return action()
+
+def in_seconds(seconds, clock=time.time):
+    return clock() + seconds
+
+class Ids:
+    last = 0
+    @classmethod
+    def take(cls):
+        cls.last += 1
+        return cls.last
+
+class Tally:
+    def __init__(self):
+        self.total = 0
+    def add(self, number):
+        self.total += number
+        return self.total
+
+TALLY = Tally()
+
 def timed(function):
     @functools.wraps(function)
     def run(node, words):
@@ -136,11 +197,34 @@ REFUSED = {
     "log.info(node.call('set', 'k', time.time()))": CLOCK,
     "STATISTICS['at'] = time.time()\nreturn STATISTICS['at']": CLOCK,
     "TIMES.append(time.time())\nnode.data['k'] = TIMES[-1]": CLOCK,
-    "METER.note()\nnode.data['k'] = METER.times": CLOCK,
+    "METER.note()\nnode.data['k'] = METER.times[-1]": CLOCK,
     "node.data['k'].append(time.time())": CLOCK,
     "order = {}\norder['at'] = time.time()\nnode.data['k'] = order": CLOCK,
     "return vars(Order('pen', UUID(int=1)))": CLOCK,
     "from time import time as clock\nreturn clock()": CLOCK,
+    "audit.log(node, time.time())": CLOCK,
+    "audit.warn(node, 'late')": CLOCK,
+    "node.data['k'] = time.monotonic() + 30": CLOCK,
+    "lock = {}\nlock['until'] = time.monotonic() + 30\nnode.data['k'] = lock": CLOCK,
+    "node.call('zadd', 'k', time.monotonic(), 'a')": CLOCK,
+    "heapq.heappush(node.data['k'], time.monotonic())": CLOCK,
+    "node.data['k'] = utc_now()": CLOCK,
+    "return hour_of()": CLOCK,
+    "node.data['k'] = STEPS.get(words[1])()": CLOCK,
+    "step = STEPS.get(words[1], table)\nreturn step()": CLOCK,
+    "for step in (table, stamp):\n    node.data['k'] = step()": CLOCK,
+    "retry(table)\nretry(lambda: keep(node, time.time()))": CLOCK,
+    "node.data['k'] = retry(time.time)": CLOCK,
+    "node.data['k'] = in_seconds(5)": CLOCK,
+    "late = 0\nif time.time() > 5:\n    late = 1\nreturn late": CLOCK,
+    "node.data['k'] = vars(User('ann'))": ID,
+    "node.data['k'] = vars(Invoice(5))": ID,
+    "Ids.last += 1\nnode.data[str(Ids.last)] = 1": VARIABLE,
+    "id = Ids.last + 1\nIds.last = id\nnode.data['k'] = id": VARIABLE,
+    "node.data['k'] = Ids.take()": VARIABLE,
+    "node.data['k'] = TALLY.add(1)": VARIABLE,
+    "STATISTICS['id'] = STATISTICS.get('id', 0) + 1\nreturn STATISTICS['id']": VARIABLE,
+    "node.last_id += 1\nnode.data['k'] = node.last_id": VARIABLE,
     "return random.randint(1, 6)": RANDOM,
     "return choice(words)": RANDOM,
     "shuffle(node.data['k'])": RANDOM,
@@ -158,6 +242,27 @@ REFUSED = {
     "node.data[str(next(IDS))] = 1": VARIABLE,
 }
 ALLOWED = [
+    "audit.info(node, time.time())",
+    "audit.log(node, node.now())",
+    "end = time.monotonic() + 1\nwhile time.monotonic() < end:\n    pass",
+    "began = time.monotonic()\nnode.data['k'] = 1\nreturn time.monotonic() - began",
+    "times = {}\ntimes['a'] = time.time()\nlog.info(times)",
+    "log.info('%s %s', node.data['k'], time.monotonic())",
+    "greet(utc_now())",
+    "return hour_of(time.gmtime(node.now()))",
+    "log.info(retry(lambda: time.time()))",
+    "return retry(table, on_error=lambda: keep(node, time.time()))",
+    "node.data['k'] = in_seconds(5, node.now)",
+    "return vars(Invoice(5, id=UUID(int=1))), vars(Numbered())",
+    "Ids.last += 1\nif Ids.last % 100 == 0:\n    log.info('%d calls', Ids.last)",
+    "log.info('call %d', Ids.take())",
+    "TALLY.add(1)",
+    "tally = Tally()\nreturn [tally.add(len(word)) for word in words]",
+    "TALLY.total = 0\nfor word in words:\n    TALLY.add(len(word))\nreturn TALLY.total",
+    "STATISTICS['calls'] += 1\nreturn STATISTICS['limit']",
+    "sums = STATISTICS\nsums = dict(sums)\nsums['n'] += 1\nreturn sums['n']",
+    "n = len(words)\nSTATISTICS[n] = STATISTICS[n - 1] + STATISTICS[n - 2]\nreturn STATISTICS[n]",
+    "node.data['k']['n'] += 1\nreturn node.data['k']['n']",
     "log.info('at %s', datetime.now())",
     "print(f'{time.time():.0f}', words, file=sys.stderr)",
     "node.log_info(f'{stamp()} {uuid4()}')",
