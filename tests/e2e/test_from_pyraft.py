@@ -169,7 +169,7 @@ def test_a_node_moves_into_pyrafts_folder_with_the_writes_since_the_snapshot(
         tmp_path,
         entry(30, "rpush", "jobs", "a"),
         entry(31, "push", "jobs", "très\r\nlongue"),
-        entry(32, "gone"),
+        entry(32, "incr", "jobs"),
         entry(33, "shutdown"),
         entry(34, "set", "torn", "x" * 20)[:-9],
     )
@@ -182,6 +182,19 @@ def test_a_node_moves_into_pyrafts_folder_with_the_writes_since_the_snapshot(
             eventually(lambda node=node: node.data == {"jobs": ["a", "très\r\nlongue"]})
     assert caplog.text.count("of pyraft's log") == 1
     assert len([*(tmp_path / "pyraft-files").iterdir()]) == 2
+
+
+def test_a_write_without_a_handler_stops_the_move_and_the_advice_helps(tmp_path: Path) -> None:
+    snapshot = pyrafts_folder(tmp_path, entry(31, "push", "jobs", "b"))
+    node = make(tmp_path)
+    node.load(snapshot)
+    with pytest.raises(StartError, match="is 'push', a command that this program lacks"):
+        node.start()
+    node = make(tmp_path)
+    node.load(snapshot)
+    node.worker.handler["push"] = [push, "we", 2, 2]
+    with node:
+        eventually(lambda: node.data == {"jobs": ["a", "b"]})
 
 
 @pytest.mark.long

@@ -102,18 +102,22 @@ def _replay(node: ReplayingNode, path: str) -> None:
     # `seconds` is the write's Unix time, and `offset` selects its handler table.
     for index, seconds, offset, words in pyraft_files.writes_after(path, found.meta):
         node.store.begin(round(seconds * 1000))
+        # These concern the old cluster's nodes, and not its data.
+        if words[0].lower() in ("add_node", "del_node", "shutdown"):
+            continue
+        function = node.get_handler_func(words[0], offset)
+        if function is None:
+            raise StartError(
+                f"entry {index} of pyraft's log is {words[0]!r:.100}, a command that this program "
+                "lacks; add its handler, or one that does nothing if you can do without its writes"
+            )
         begin_entry(node.store.level)
         try:
-            # These concern the old cluster's nodes, and not its data.
-            if words[0].lower() not in ("add_node", "del_node", "shutdown"):
-                function = node.get_handler_func(words[0], offset)
-                if function is None:
-                    raise CommandError("this program has no such command")
-                is_built_in = getattr(SPECS.get(words[0].lower()), "function", None) is function
-                if not is_built_in:
-                    # Check the values that it stores, as for any write handler.
-                    function = writing(function, node.store, words[0].lower())
-                function(node, words)
+            is_built_in = getattr(SPECS.get(words[0].lower()), "function", None) is function
+            if not is_built_in:
+                # Check the values that it stores, as for any write handler.
+                function = writing(function, node.store, words[0].lower())
+            function(node, words)
         except Exception as error:  # pyraft logs failing commands too
             node.log_warn(f"entry {index} of pyraft's log, {words[0]!r:.100}, failed: {error}")
         finally:
