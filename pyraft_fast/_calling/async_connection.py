@@ -64,7 +64,11 @@ class AsyncConnection(asyncio.BufferedProtocol):
     ) -> AsyncConnection:
         """Connect within `seconds`, over TLS if there is a `context`. Raises OSError."""
         loop = asyncio.get_running_loop()
-        connecting = loop.create_connection(lambda: cls(member, silence), *member, ssl=context)
+        connecting = (
+            loop.create_unix_connection(lambda: cls(member, silence), member.host)
+            if member.is_unix
+            else loop.create_connection(lambda: cls(member, silence), *member, ssl=context)
+        )
         _, line = await within(seconds, connecting, "no connection")
         return line
 

@@ -12,9 +12,10 @@ import socket
 import struct
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
+from urllib.parse import quote
 
 from pyraft_fast._base.limits import NID_BYTES_MAX
-from pyraft_fast._config.urls import REDIS_SCHEMES, escape_credentials, parse_url
+from pyraft_fast._config.urls import REDIS_SCHEMES, UNIX, escape_credentials, parse_url
 from pyraft_fast.errors import ConfigError
 
 TEMP_PREFIX = "__TEMP_"  # pyraft's name for a listed member whose id is not known yet
@@ -30,13 +31,22 @@ SCHEMES: Final = REDIS_SCHEMES | dict.fromkeys(("tcp", "http", "https"))
 
 
 class Address(NamedTuple):
-    """A host name or IP and a TCP port (1 to 65534: the peer port is one above)."""
+    """A host name or IP and a TCP port (1 to 65534: the peer port is one above).
+
+    A client may also have the path of a Unix socket as `host`, with port 0.
+    """
 
     host: str
     port: int
 
     def __str__(self) -> str:
+        if self.is_unix:
+            return UNIX + quote(self.host, errors="surrogateescape")
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def is_unix(self) -> bool:
+        return self.host.startswith("/")
 
     @property
     def peer(self) -> Address:
@@ -45,7 +55,9 @@ class Address(NamedTuple):
 
 
 def address_of(where: object) -> str:
-    """Format one end of a socket as text. Returns "" for a Unix socket."""
+    """Format one end of a socket as text. Like Redis, it gives a Unix socket's path port 0."""
+    if isinstance(where, str) and where:
+        return f"{where}:0"
     if not isinstance(where, tuple):
         return ""
     # A listener on `::` sees the IPv4 client 10.0.0.1 as ::ffff:10.0.0.1.

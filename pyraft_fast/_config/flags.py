@@ -41,7 +41,7 @@ _SERVICE: Final = "a node runs in the foreground; start it with systemd or anoth
 # each such name to our flag, as from `--appendfsync` to `--fsync`.
 REDIS_FLAGS: Final = {
     **{setting.config: f"use {setting.flag}" for setting in SETTINGS.values() if setting.config},
-    **dict.fromkeys(("p", "port", "host", "unixsocket"), _PORT),
+    **dict.fromkeys(("p", "port", "host"), _PORT),
     **dict.fromkeys(("replicaof", "slaveof"), _JOIN),
     **dict.fromkeys(("appendonly", "appendfilename", "dbfilename", "save"), _LOG),
     **dict.fromkeys(("daemonize", "pidfile", "supervised"), _SERVICE),

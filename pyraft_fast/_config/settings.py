@@ -281,6 +281,13 @@ def _file(value: object) -> str:
     return _absolute(_in_home(name))
 
 
+def _file_mode(value: object) -> str:
+    """Read permissions in octal digits. A number is refused, since 770 and 0o770 differ."""
+    if not re.fullmatch(r"0*[0-7]{1,3}", _text(value)):
+        raise ConfigError(f"{_shown(value)} is not permissions from 0 to 777, in octal")
+    return f"{int(_text(value), 8):o}"
+
+
 def _yes_no(value: object) -> bool:
     """Read a switch, which is yes or no in CONFIG."""
     return value if isinstance(value, bool) else one_of("yes", "no")(value) == "yes"
@@ -378,6 +385,19 @@ class Settings:
         "on all of them, and others only on the one that fits -a. -::1 means ::1 if it exists",
         _binds,
         "bind",
+    )
+    unix_socket: str | None = _setting(
+        "--unixsocket PATH",
+        "also serve clients at this Unix socket. They count as this host's, and use no TLS",
+        _file,
+        "unixsocket",
+    )
+    unix_socket_mode: str = _setting(
+        "--unixsocketperm MODE",
+        "permissions of that socket, such as 770; 0 leaves them to the umask",
+        _file_mode,
+        "unixsocketperm",
+        default="0",
     )
     reads: str = _setting(
         "--reads LEVEL",
@@ -805,6 +825,7 @@ class Settings:
     )
     cluster_secret: str | None = None  # instead of cluster_secret_file
     restrictions: Sequence[Directive] = ()  # a file's lines about users and renamed commands
+    is_unix_only: bool = False  # a file says `port 0`, and has a Unix socket in place of TLS
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
     services: Sequence[Any] = ()  # objects that every node starts and stops; see `Service`
@@ -874,6 +895,8 @@ class Settings:
             raise ConfigError(
                 f"the node itself uses port {self.zookeeper_port}; choose another --zookeeper-port"
             )
+        if self.is_unix_only and (self.ensemble or self.group_count > 1 or self.group_seeds):
+            raise ConfigError("clients and tools must reach a cluster over TCP; remove `port 0`")
         self.check_security()
         if self.group_count > 1 or self.group_number is not None or self.group_seeds:
             self._check_groups()
@@ -988,7 +1011,8 @@ class Settings:
         }
         del named[""]  # the settings that have no name in CONFIG
         named["maxclients"] = str(self.clients_allowed)
-        return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
+        port = 0 if self.is_unix_only else self.port
+        return {**named, "bind": " ".join(self.binds), "port": str(port)}
 
     def for_consensus(self) -> dict[str, Any]:
         """Return the values that are sent to the consensus process, without the clients' password.

@@ -19,6 +19,7 @@ DEFAULTS: Final[dict[str, Any]] = {
     "raft_config": None,
     "cluster_secret": None,
     "restrictions": (),
+    "is_unix_only": False,
 }
 # A program passes these to `RaftNode`, so they must be the node's.
 RESERVED: Final = ("nid", "addr", "ensemble_map")

@@ -363,7 +363,8 @@ def settings_of(args: argparse.Namespace) -> dict[str, Any]:
 
 def _keywords(args: argparse.Namespace) -> dict[str, Any]:
     names = [name for name in SETTINGS if name not in ("nid", "addr", "ensemble")]
-    return {name: getattr(args, name) for name in (*names, "cluster_secret", "restrictions")}
+    names += ["cluster_secret", "restrictions", "is_unix_only"]
+    return {name: getattr(args, name) for name in names}
 
 
 def is_described() -> bool:

@@ -2,6 +2,7 @@
 
     rediss://user:password@host:5010/0?ssl_ca_certs=ca.crt
     rediss://host1:5010,host2:5010?ssl_ca_certs=ca.crt
+    unix://user:password@/run/node.sock?db=0
 
 `rediss` and `valkeys` mean TLS. The options have the same names as in redis-py.
 """
@@ -11,7 +12,14 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from pyraft_fast._config.address import Address, parse_address
-from pyraft_fast._config.urls import MALFORMED, TLS_SCHEMES, escape_credentials, parse_url
+from pyraft_fast._config.urls import (
+    MALFORMED,
+    TLS_SCHEMES,
+    UNIX,
+    escape_credentials,
+    parse_unix_url,
+    parse_url,
+)
 from pyraft_fast.errors import ConfigError
 
 DEFAULT_HOST: Final = "127.0.0.1"
@@ -47,7 +55,7 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
         if "://" not in text:
             found.members.append(parse_address(text, DEFAULT_HOST))
             continue
-        url = parse_url(text)
+        url = parse_unix_url(text) if text.startswith(UNIX) else parse_url(text)
         if url.options.keys() - TLS_OPTIONS:
             raise ConfigError(
                 f"an address has an unknown option; the options are {', '.join(TLS_OPTIONS)}"
@@ -67,6 +75,11 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
     return found._replace(context=_context(tls, files)) if has_tls else found
 
 
+def read_member(text: str) -> Address:
+    """Parse the text of one `Address`. Raises ConfigError."""
+    return read_members(text, None).members[0]
+
+
 def _split(text: str) -> list[str]:
     """Split a list at its commas. The hosts after a URL take its scheme.
 
@@ -77,7 +90,7 @@ def _split(text: str) -> list[str]:
     members, scheme = [], ""
     for member in map(str.strip, escape_credentials(text).split(",")):
         if "://" in member:
-            scheme = member.partition("://")[0]
+            scheme = "" if member.startswith(UNIX) else member.partition("://")[0]
         elif scheme and member:
             member = f"{scheme}://{member}"
         members.append(member)

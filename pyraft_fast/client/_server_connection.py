@@ -11,6 +11,19 @@ from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import ProtocolError
 
 
+def _connect(member: Address, seconds: float) -> socket.socket:
+    with contextlib.ExitStack() as undo:
+        if member.is_unix:
+            sock = undo.enter_context(socket.socket(socket.AF_UNIX))
+            sock.settimeout(seconds)
+            sock.connect(member.host)
+        else:
+            sock = undo.enter_context(socket.create_connection(member, seconds))
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        undo.pop_all()
+    return sock
+
+
 class ServerConnection:
     """One connection, for one thread at a time.
 
@@ -29,18 +42,17 @@ class ServerConnection:
         self.cluster: object = None  # a client stores the node's `KnownCluster` here
         self._parser = ReplyParser(text=True) if parser is None else parser
 
-        self._socket = socket.create_connection(member, seconds)
-        if context is not None:
+        self._socket = _connect(member, seconds)
+        if context is not None and not member.is_unix:
             with self._socket as plain:  # the TLS socket takes over its descriptor
                 self._socket = context.wrap_socket(plain, server_hostname=member.host)
         self._seconds = seconds
 
         # A TLS port hangs up on a client without TLS. So until the first reply, we add advice about
         # TLS to the error for a closed connection.
-        self._may_need_tls = context is None
+        self._may_need_tls = context is None and not member.is_unix
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def expect_packed(self) -> None:
         """Stop decoding replies as text, because they will hold the msgpack of packed calls."""

@@ -63,7 +63,7 @@ class Client(BaseClient):
     """Sends commands to a cluster, and fails over when a node goes down.
 
     - `members`: some members, as "host:port,host:port" or a list; the others are discovered. URLs
-      such as rediss://host:port?ssl_ca_certs=FILE work too.
+      such as rediss://host:port?ssl_ca_certs=FILE and unix:///PATH work too.
     - `timeout`: seconds per command. A write can take effect only in the first three quarters,
       which leaves time to find out whether it did.
     - `silence`: seconds without a reply before the client tries another member. Keep it at 4 or

@@ -10,6 +10,8 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "ensemble": [("2/127.0.0.1:5020", {"2": "127.0.0.1:5020"})],
     "expect": [("1", 1)],
     "folder": [("/data", "/data"), ("~/data", str(Path.home() / "data"))],
+    "unix_socket": [("/run/node.sock", "/run/node.sock")],
+    "unix_socket_mode": [("0770", "770"), ("0", "0")],
     "bind": [("0.0.0.0", "0.0.0.0"), ("127.0.0.1,[::1]", "127.0.0.1 ::1")],
     "reads": [("lease", "lease"), ("MAX-AGE:5", "max-age:5")],
     "fsync": [("never", "never"), ("no", "never")],

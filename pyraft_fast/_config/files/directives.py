@@ -62,6 +62,7 @@ PAIRS: Final = (
     {"tls_key_file_pass", "tls_key_pass_file"},
     {"cluster_secret", "cluster_secret_file"},
 )
+LOOPBACK: Final = "127.0.0.1"
 CHANNELS: Final = ("allchannels", "resetchannels")
 STANDARD_OUTPUT: Final = ("", "stdout", "/dev/stdout", "/dev/stderr")
 TYPO_LIKENESS_MIN: Final = 0.87  # `cluster-secret-fil` is a typo, `cluster-config-file` is not
@@ -107,9 +108,10 @@ def read_configuration(
     values = found.values
     if default_folder and "folder" not in flags:
         folder = values["folder"] = _choose_volume(found, default_folder)
-    if values.get("logfile"):  # as in Redis, it is relative to the data's folder
-        folder = os.path.expanduser(flags.get("folder", folder))
-        values["logfile"] = os.path.join(folder, os.path.expanduser(values["logfile"]))
+    folder = os.path.expanduser(flags.get("folder", folder))
+    for name in ("logfile", "unix_socket"):  # as in Redis, they are relative to the data's folder
+        if values.get(name):
+            values[name] = os.path.join(folder, os.path.expanduser(found.lines[name].value()))
 
     if _wants_peer_tls(directives):
         values["tls_cluster"] = True
@@ -299,10 +301,16 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
     address = parse_address(given["addr"]) if given.get("addr") else None
 
     # In Redis, `port 0` turns off plain TCP. Here, the TLS port then becomes the node's own port.
+    # Without one, the node still needs an address, but serves nobody there.
+    if port == 0 and given.get("unix_socket") and not given.get("tls_port"):
+        values |= {"is_unix_only": True, "bind": LOOPBACK}
+        if address is None:
+            values["addr"] = str(Address(LOOPBACK, REDIS_PORT))
+        return
     if port == 0:
         port = given.get("tls_port")
         if not port:
-            raise found.lines["port"].error("port 0 needs a tls-port, since a node listens on TCP")
+            raise found.lines["port"].error("port 0 needs a tls-port or a unixsocket")
         if address is not None and address.port != port:
             raise found.lines["port"].error(
                 f"port 0 allows only TLS, so the node's address needs port {port}"
@@ -341,7 +349,7 @@ def _warn_of_ignored(found: Configuration) -> None:
 
 
 def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
-    """Keep even this host's users off the port for nodes, if the file makes clients log in.
+    """Keep even this host's users off the port for nodes, if the file keeps some clients out.
 
     Redis has no such port, so its files never mention it. For a node on its own, this returns a
     random cluster secret, so that nobody can connect as a node. It returns None if no protection is
@@ -356,7 +364,7 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     if (
         settings.has_secret
         or settings.accept_unproven
-        or not (has_login or has_user_lines(settings))
+        or not (has_login or has_user_lines(settings) or settings.is_unix_only)
     ):
         return None
 

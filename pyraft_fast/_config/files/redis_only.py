@@ -14,7 +14,7 @@ IGNORED_PREFIXES: Final = (
     "min-slaves-", "oom-score-", "rdb", "rdma-", "repl-", "replica-", "search-", "set-",
     "shutdown-", "slave-", "slot-migration-",
     "slowlog-entry-", "stream-", "syslog-", "tls-client-", "tls-session-",
-    "unixsocket", "vset-", "zset-",
+    "vset-", "zset-",
 )  # fmt: skip
 IGNORED: Final = frozenset(
     """
@@ -40,7 +40,6 @@ ADVICE: Final = {
     "loadmodule": "a node has no modules",
     "min-replicas-to-write": "a write needs a majority of the members, even of just one",
     "supervised": "a node does not notify systemd; use Type=exec",
-    "unixsocket": "clients must connect over TCP",
 }
 _FOLLOW: Final = (
     "a node cannot be a replica of Redis; use `members` to join other nodes, or "
@@ -51,6 +50,7 @@ REFUSED: Final = {
     "replicaof": _FOLLOW,
     "sentinel": "every node answers Sentinel clients by itself, so run no Sentinel",
     "slaveof": _FOLLOW,
+    "unixsocketgroup": "give the socket's folder that group and the setgid bit instead",
     "tls-auth-clients-user": "certificates do not select a user here; clients must send AUTH",
     "tls-ciphersuites": "Python offers all suites of TLS 1.3; remove the line to accept that",
 }

@@ -94,6 +94,8 @@ def flags_of(args: argparse.Namespace, number: int) -> list[str]:
             flags["--tls-port"] = str(args.tls_port + step)
         if args.http:
             flags["--http"] = shifted(args.http, step)
+        if args.unix_socket:
+            flags["--unixsocket"] = f"{args.unix_socket}.group-{number}"
         if args.logfile:
             flags["-logfile"] = f"{args.logfile}.group-{number}"
     words = [f"{flag}={value}" for flag, value in flags.items()]

@@ -33,6 +33,7 @@ from pyraft_fast._server.process.protected_mode import check_closed
 from pyraft_fast._server.process.restore import finish_adjusting, restored
 from pyraft_fast._server.process.service import NodeService, ProcessPort
 from pyraft_fast._server.process.serving_thread import ServingThread
+from pyraft_fast._server.process.unix_socket import remove_if_unused
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import RaftException, StartError
 from pyraft_fast.future import Future
@@ -126,7 +127,9 @@ class Engine:
         try:
             if service is not None:
                 service.state.started.get()
-                self._host.log_info(f"serves clients at {self.where}")
+                tcp = None if self.settings.is_unix_only else str(self.where)
+                places = " and ".join(filter(None, (tcp, self.settings.unix_socket)))
+                self._host.log_info(f"serves clients at {places}")
         except RaftException as error:
             self.stop(0.5)
             raise StartError(str(error)) from None
@@ -192,6 +195,7 @@ class Engine:
         self._callbacks.stop(0)
         self._is_started = False
         self._release_resources()
+        self._remove_unix_socket()
         self.thread.abandon()
 
     def _settings_changed(self) -> None:
@@ -240,6 +244,7 @@ class Engine:
             if not self.thread.ended.is_set():
                 logger.error("the serving thread did not stop within %s s", timeout)
             self._release_resources()
+            self._remove_unix_socket()
             self._is_started = False
         self._callbacks.notify("on_shutdown")
         self._callbacks.stop(timeout)
@@ -255,6 +260,10 @@ class Engine:
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
             self._lock_fd = -1
+
+    def _remove_unix_socket(self) -> None:
+        if self.settings.unix_socket:
+            remove_if_unused(self.settings.unix_socket)
 
     def forked(self) -> None:
         """In a forked child: release the copies of the node's descriptors."""

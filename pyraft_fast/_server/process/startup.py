@@ -17,6 +17,7 @@ from pyraft_fast._base.limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
 from pyraft_fast._base.refusals import NodePortInUse
 from pyraft_fast._config.address import ANYWHERE, OPTIONAL, for_both_families, host_of, is_loopback
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.process.unix_socket import listen_at
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import idle_nids
 from pyraft_fast._storage.snapshot import remove_leftovers
@@ -216,6 +217,9 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
         # If the two ports are equal, the ordinary listener for clients speaks TLS.
         if settings.tls_port and settings.tls_port != port:
             yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
+
+    if settings.unix_socket:
+        yield listen_at(settings.unix_socket, int(settings.unix_socket_mode, 8), CLIENT_BACKLOG)
 
 
 def _can_bind(host: str) -> bool:

@@ -16,7 +16,7 @@ from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.console.reach import describe_reach, longest_reach
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, DEFAULT_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
-from pyraft_fast.client._addresses import ParsedAddresses
+from pyraft_fast.client._addresses import ParsedAddresses, read_member
 from pyraft_fast.errors import (
     ClusterDown,
     Denied,
@@ -124,7 +124,7 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
         listed |= _peer_infos(named, max(listed.values(), key=_standing))
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
         if _standing(listed[other]) > _standing(info):
-            member = parse_address(other)
+            member = read_member(other)
             info = _parse(ask(named, member, *INFO))
     if info["raft_leader_addr"] and info["raft_role"] != "leader":
         with contextlib.suppress(RaftException):  # it may be out of our reach
@@ -297,7 +297,7 @@ def _raft_infos(
 
     def ask_one(address: str) -> Info:
         try:
-            member = parse_address(address)
+            member = read_member(address)
             return _parse(ask(named, member, *RAFT_INFO, timeout_seconds=timeout_seconds))
         except Loading as error:  # it does not know the users yet
             return Refusal(str(error))

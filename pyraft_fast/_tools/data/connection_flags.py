@@ -16,7 +16,7 @@ lazy from pyraft_fast._tools.data.local_node import LocalNode
 PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli
 ADDRESS_HELP: Final = (
     "a node of the cluster, or several: HOST:PORT,HOST:PORT; PORT alone is on this host; with TLS "
-    "rediss://HOST:PORT?ssl_ca_certs=FILE"
+    "rediss://HOST:PORT?ssl_ca_certs=FILE; a Unix socket is unix:///PATH"
 )
 DEFAULT_HELP: Final = "(default: the node in PYRAFT_FAST_ADDRESS, or those of `pyraft-fast dev`)"
 # All nodes of `pyraft-fast dev`, since the user may have killed any of them.

@@ -1,5 +1,6 @@
 """Connects a tool to the node that the environment describes, as in that node's container."""
 
+import os
 import socket
 import ssl
 from collections.abc import Sequence
@@ -36,6 +37,9 @@ class LocalNode:
 
     def address(self) -> str | None:
         """The node's address, or None if the variables do not say."""
+        has_no_port = not self._port or self._values.get("is_unix_only")
+        if has_no_port and (path := self._node.use("unix_socket", "the socket")):
+            return str(Address(os.path.abspath(path), 0))
         if self._port is None:
             return None
         self._node.use("addr", "the address")
@@ -54,6 +58,8 @@ class LocalNode:
         return all(member in others or self._is_own(member) for member in members)
 
     def _is_own(self, member: Address) -> bool:
+        if member.is_unix:
+            return member.host == os.path.abspath(self._values.get("unix_socket") or "")
         if self._port is not None and member.port not in (self._port, self._values.get("tls_port")):
             return False
         host = member.host

@@ -69,13 +69,14 @@ class Roll:
 
         # The address that we were given may be a proxy's, so we use the node's own.
         own = parse_address(info["raft_node_addr"])
+        seen = {own} if address.is_unix else set()  # it may serve nobody over TCP
+        own = address if address.is_unix else own
         waiting = [Member(info["raft_node_id"], own, info["raft_cluster_id"])]
         if info.get("cluster_enabled") == "1":
             for flat in ask(self._named, address, "RAFT.GROUPS"):
                 addresses = dict(zip(flat[::2], flat[1::2], strict=True))["addresses"]
                 waiting += [Member("", parse_address(one), "") for one in addresses]
 
-        seen: set[Address] = set()
         while waiting:
             member = waiting.pop(0)
             if member.address not in seen:

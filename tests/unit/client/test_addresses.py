@@ -4,7 +4,7 @@ import pytest
 
 from pyraft_fast._config.address import listed_members, parse_ensemble, read_address
 from pyraft_fast._tools.data.source import read_url
-from pyraft_fast.client._addresses import read_members
+from pyraft_fast.client._addresses import read_member, read_members
 from pyraft_fast.errors import ConfigError
 
 
@@ -34,6 +34,27 @@ def test_clients_tools_and_nodes_read_a_url_alike(scheme: str) -> None:
         ("1", "Db-1:6379"),
         ("", "Db-1:6379"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("url", "found"),
+    [
+        ("unix:///run/redis@1/a%20b.sock", ("/run/redis@1/a b.sock", None, None, None)),
+        ("unix://ann:a,b/c@/run/a.sock?db=3", ("/run/a.sock", "ann", "a,b/c", 3)),
+        ("unix:///run/a.sock?password=secret", ("/run/a.sock", None, "secret", None)),
+    ],
+)
+def test_a_unix_socket_is_named_as_in_redis_py(url: str, found: tuple[object, ...]) -> None:
+    named = read_members(f"{url},b:1", None)
+    member, other = named.members
+    assert (member.host, named.user, named.password, named.database) == found
+    assert (read_member(str(member)), other) == (member, ("b", 1))
+
+
+@pytest.mark.parametrize("url", ["unix://run/a.sock", "unix://", "unix:///a?db=x", "unix:///a?b=1"])
+def test_a_malformed_url_of_a_socket_is_refused(url: str) -> None:
+    with pytest.raises(ConfigError, match="ABSOLUTE/PATH"):
+        read_members(url, None)
 
 
 def test_an_unknown_scheme_is_refused_with_the_known_ones() -> None:

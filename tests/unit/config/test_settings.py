@@ -31,6 +31,7 @@ BAD: dict[str, list[str]] = {
     "folder": [""],
     "dedicated_from": ["shop", "shop:make()"],
     "bind": ["127.0.0.1:5010", "[::1]:5010", ","],
+    "unix_socket_mode": ["778", "1777", "rw", ""],
     "reads": ["old", "max-age"],
     "fsync": ["sometimes"],
     "digests": ["some"],

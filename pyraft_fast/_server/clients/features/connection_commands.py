@@ -356,6 +356,8 @@ def describe(connection: Connection) -> str:
     if connection.state.parked is not None:
         flags += "b"
     flags += tracking.flags_of(connection)
+    if connection.info.peer.startswith("/"):
+        flags += "U"
 
     return (
         f"id={connection.id} addr={connection.info.peer} laddr={local_address(connection)} "

@@ -205,7 +205,9 @@ def monitor(connection: Connection, words: Words) -> Status:
 def show(connection: Connection, words: list[str]) -> None:
     """Send a client's command to all monitors."""
     if words[0].lower() != "raft.link":  # traffic between groups may carry users' credentials
-        _show(connection.front, connection.target, connection.info.peer, decode_raw(words))
+        peer = connection.info.peer
+        peer = f"unix:{peer.removesuffix(':0')}" if peer.startswith("/") else peer
+        _show(connection.front, connection.target, peer, decode_raw(words))
 
 
 def show_process_call(front: Front, target: int, words: Words) -> None:

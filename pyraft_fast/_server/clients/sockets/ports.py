@@ -1,7 +1,9 @@
 """Serves clients on a node's listening sockets, each either plain or with TLS.
 
 A listener uses TLS if its port is `--tls-port`. That is the main port, unless `--insecure` lets
-it be another. Certificates and the password are reloaded when their files change.
+it be another. A Unix socket is always plain, since its file has permissions.
+
+Certificates and the password are reloaded when their files change.
 """
 
 import asyncio
@@ -10,7 +12,7 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from pyraft_fast._config.passwords import is_pipe
 from pyraft_fast._config.settings import Settings
@@ -32,6 +34,15 @@ logger = get_logger(__name__)
 HANDSHAKES_MAX: Final = 1024  # under way
 HANDSHAKE_SECONDS_MAX: Final = 10.0
 WARN_SECONDS: Final = 10.0  # between warnings about failed handshakes
+
+
+class Refusal(asyncio.Protocol):
+    """Turns away the clients of a port that the node holds only as its address."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._transport.write(b"-DENIED this node serves clients only at its Unix socket\r\n")
+        self._transport.close()
 
 
 class Ports:
@@ -76,9 +87,10 @@ class Ports:
 
         make_port = partial(make_port, on_refusal=front.count_refusal)
         is_plain = settings.tls_port != settings.port
-        self._ports = [make_port(loop, listener, self._plain if is_plain else self._secured)]
+        protocol = self._plain if is_plain else self._secured
+        self._ports = [make_port(loop, listener, Refusal if settings.is_unix_only else protocol)]
         for other in others:
-            is_plain = other.getsockname()[1] != settings.tls_port
+            is_plain = other.family == socket.AF_UNIX or other.getsockname()[1] != settings.tls_port
             self._ports.append(make_port(loop, other, self._plain if is_plain else self._secured))
 
     def add(self, port: ClientPort) -> None:
