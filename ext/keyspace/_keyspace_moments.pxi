@@ -14,7 +14,8 @@
 # A machine's write runs on one node, ahead of the log. That node reserves its moment, and the entry
 # with the results tells the others. A read sees the latest moment, so nothing stored is in its
 # future. A handler that is logged meanwhile cannot know of the reservation, and may get the same
-# moment, or an earlier one.
+# moment, or a later one than the write behind it. So a connection's write to a machine waits until
+# its handlers are answered.
 #
 # Moments are on the log's clock, which never goes back. Callers add the wall clock's shift.
 

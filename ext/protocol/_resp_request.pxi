@@ -115,6 +115,7 @@ cdef class Parser(_Inbox):
                 return found
 
         if count > self.argc_max:
+            self.refused_bytes = count  # each word takes several
             return self.fail("invalid multibulk length")
         if count > 0:
             # Allocate for the words that may have arrived, not for the announced count.

@@ -204,6 +204,7 @@ class ScriptedNode:
             tracker=SimpleNamespace(),
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id), on_expired={}),
             data={},
+            get_raw={}.get,
             deadlines=None,
             level=LEVEL,
             outcome=SimpleNamespace(log=[]),
@@ -224,7 +225,7 @@ class ScriptedNode:
         loop: Any = SimpleNamespace(
             time=lambda: self.time,
             call_soon=self.due.append,
-            call_later=lambda _, function: self.due.append(function),
+            call_later=lambda _, function, *args: self.due.append(partial(function, *args)),
             call_soon_threadsafe=lambda function, *args: function(*args),
         )
         self.proposer = Proposer(
@@ -243,6 +244,7 @@ class ScriptedNode:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={},
+            waits=SimpleNamespace(waiters={}),
             find=self.find,
             logged={},
             noted={},

@@ -13,6 +13,7 @@ from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import of_all, of_fields
 from pyraft_fast._commands.spec import ITERATION, Commands
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import PackedHash, StringView
@@ -164,19 +165,27 @@ def do_hsetnx(context: Context, words: Words) -> int:
     return 1
 
 
-@COMMANDS.read("HGET key field", "2.0.0", "Returns the value of a field.", fast=True)
+@COMMANDS.read(
+    "HGET key field", "2.0.0", "Returns the value of a field.", fast=True, weigh=of_fields
+)
 def do_hget(context: Context, words: Words) -> object:
     return _visible(context.store, words).get(words[2])
 
 
-@COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True)
+@COMMANDS.read(
+    "HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True, weigh=of_fields
+)
 def do_hmget(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
     return [fields.get(words[at]) for at in range(2, len(words))]
 
 
 @COMMANDS.read(
-    "HGETALL key", "2.0.0", "Returns all fields and values.", quick_if=quick_reads.is_small
+    "HGETALL key",
+    "2.0.0",
+    "Returns all fields and values.",
+    quick_if=quick_reads.is_small,
+    weigh=of_all,
 )
 def do_hgetall(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
@@ -194,7 +203,13 @@ def do_hkeys(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words))
 
 
-@COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.", quick_if=quick_reads.is_small)
+@COMMANDS.read(
+    "HVALS key",
+    "2.0.0",
+    "Returns all values of a hash.",
+    quick_if=quick_reads.is_small,
+    weigh=of_all,
+)
 def do_hvals(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words).values())
 

@@ -22,7 +22,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.data import costs, quick_reads
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
+from pyraft_fast._commands.reply_size import of_first, of_last, of_moved, of_ranks
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList
@@ -304,6 +304,7 @@ def clip(start: int, end: int, size: int) -> tuple[int, int]:
     "1.0.0",
     "Returns a range of a list.",
     quick_if=quick_reads.has_few_ranks,
+    weigh=of_ranks,
 )
 def do_lrange(context: Context, words: Words) -> list[object]:
     start, end = integer(words[2]), integer(words[3])
@@ -321,6 +322,7 @@ def do_lrange(context: Context, words: Words) -> list[object]:
     "1.0.0",
     "Returns an element by its index.",
     quick_if=quick_reads.always,
+    weigh=of_moved,
     complexity=LINEAR,
 )
 def do_lindex(context: Context, words: Words) -> object:

@@ -14,7 +14,7 @@ from pyraft_fast._commands.data import costs, quick_reads
 from pyraft_fast._commands.data.picks import pick_places
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.reply_size import of_first
+from pyraft_fast._commands.reply_size import of_all, of_first
 from pyraft_fast._commands.spec import ITERATION, LINEAR, Commands
 from pyraft_fast._native._keyspace import PackedSet
 from pyraft_fast._store import rules
@@ -186,7 +186,11 @@ def do_smismember(context: Context, words: Words) -> list[int]:
 
 
 @COMMANDS.read(
-    "SMEMBERS key", "1.0.0", "Returns all members of a set.", quick_if=quick_reads.is_small
+    "SMEMBERS key",
+    "1.0.0",
+    "Returns all members of a set.",
+    quick_if=quick_reads.is_small,
+    weigh=of_all,
 )
 def do_smembers(context: Context, words: Words) -> SetReply:
     return _all_members(_set_or_view(context.store.peek(words[1])))

@@ -14,7 +14,7 @@ from pyraft_fast._commands.data.expiry import TIME_UNITS, deadline_of
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
 from pyraft_fast._commands.noop import present
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.reply_size import of_old, of_old_and_new
+from pyraft_fast._commands.reply_size import of_each_key, of_old, of_old_and_new
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.syntax import PAIRS, Keys
 from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
@@ -120,7 +120,7 @@ def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) 
         store.data.keep(key, text(data) if as_text else data)
 
 
-@COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True)
+@COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True, weigh=of_old)
 def do_get(context: Context, words: Words) -> object:
     key = words[1]
     store = context.store
@@ -433,7 +433,7 @@ def do_getex(context: Context, words: Words) -> object:
     return old
 
 
-@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True)
+@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True, weigh=of_each_key)
 def do_mget(context: Context, words: Words) -> list[object]:
     store = context.store
     values: list[object] = []

@@ -14,6 +14,7 @@ from pyraft_fast._commands.data import quick_reads
 from pyraft_fast._commands.data.lists import clip
 from pyraft_fast._commands.data.zsets import Ranked, ranks_of, zset_or_view
 from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import of_ranks
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Key, Store
@@ -218,6 +219,7 @@ def _places(by: str, store: Store, value: Ranked, low: _Bound, high: _Bound) -> 
     "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
     "1.2.0",
     "Returns a range.",
+    weigh=of_ranks,
     quick_if=quick_reads.has_few_ranks,
 )
 def do_zrange(context: Context, words: Words) -> Any:
@@ -228,6 +230,7 @@ def do_zrange(context: Context, words: Words) -> Any:
     "ZREVRANGE key start stop [WITHSCORES]",
     "1.2.0",
     "Returns a range in reverse.",
+    weigh=of_ranks,
     quick_if=quick_reads.has_few_ranks,
 )
 def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:

@@ -83,6 +83,7 @@ class ScriptRun(ReplyJournal):
         if self._has_subscribers:
             self._has_subscribers = store.changes.has_subscribers
         self._tracks_uses: bool = store.changes.tracks_uses
+        self._on_read: Any = store.changes.on_read
         self._is_moving = False
         if may_write:
             router: Any = self._gate.router  # a `_server.groups.router.Router`, or None
@@ -193,6 +194,8 @@ class ScriptRun(ReplyJournal):
             function = self._store.changes.with_events(command.spec, function)
         if self._tracks_uses:  # many scripts build their keys instead of naming them in KEYS
             function = self._store.changes.with_uses(command.spec, function)
+        if self._on_read is not None and not command.is_write:
+            self._on_read(command.spec, words)
         # A slot move must copy what the script writes, and only its calls show what that is.
         if self._is_moving and command.is_write:
             function = functools.partial(self._gate.router.run_write, command.name, function)

@@ -5,6 +5,7 @@ it must fetch its handlers again.
 """
 
 from collections.abc import Callable, Hashable, Sequence, Sized
+from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from pyraft_fast._commands.notifications.channels import Channels
@@ -16,6 +17,8 @@ from pyraft_fast._store.interfaces import Key
 from pyraft_fast._store.words import Handler, Words
 
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
+
+type OnRead = Callable[[CommandSpec, Words], None]
 
 
 class ClientCaches(Protocol):
@@ -29,6 +32,7 @@ class ClientCaches(Protocol):
     def count_keys(self) -> int: ...
     def end(self, connection: Any) -> None: ...
     def forget(self) -> None: ...
+    def run_script(self, function: Handler, node: Any, words: Words) -> object: ...
 
 
 class KeyObservers:
@@ -49,6 +53,8 @@ class KeyObservers:
         self.evicted = 0  # keys evicted since this node started
         self._uses: Uses | None = None  # access statistics for eviction
         self.tracks_uses = False
+        # While the script of a client that caches keys runs: hears of each of its reads.
+        self.on_read: OnRead | None = None
         self.lacks_limit = False  # uses would be tracked if maxmemory were set
         channels.on_events = self.switched
         self._is_noting = False
@@ -75,6 +81,9 @@ class KeyObservers:
         """Apply the setting `notify-keyspace-events`."""
         self.events.choose(letters)
         self.switched()
+
+    def report_reads(self, on_read: OnRead | None) -> None:
+        self.on_read = on_read
 
     def track_uses(self, uses: Uses | None) -> None:
         """Record key accesses in `uses`, or stop if it is None."""
@@ -118,7 +127,10 @@ class KeyObservers:
         if spec.is_envelope:  # the command inside is observed instead
             return function
         function = self.with_uses(spec, self.with_events(spec, function))
-        return self._noting(spec, function) if self._is_tracked else function
+        if not self._is_tracked:
+            return function
+        function = self._noting(spec, function)
+        return partial(self.tracking.run_script, function) if spec.runs_script else function
 
     def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a write for keyspace events only, as needed inside a script."""

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final
 
-from pyraft_fast._base.limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
+from pyraft_fast._base.limits import ARGC_MAX, BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
 from pyraft_fast._config.settings import Settings, output_limits_of
 from pyraft_fast._native._raw_text import ValueFilter
 from pyraft_fast._native._resp import Parser
@@ -61,7 +61,7 @@ class BufferLimits:
 
     def size_advice(self) -> str:
         """The advice for a client whose command is too large for its parser."""
-        text = f"a command may have {self._command_bytes_max:,} bytes with its name and keys"
+        text = f"a command may have {ARGC_MAX:,} words and {self._command_bytes_max:,} bytes"
         if self._bulk_bytes_max < self._command_bytes_max:
             text += f", and one argument {self._bulk_bytes_max:,} (proto-max-bulk-len)"
         return f"{text}, so split the data"

@@ -70,7 +70,7 @@ class BoundCommand(Signature):
         self.noop_score = 0  # rises with each no-op, and falls with each real write
         self.noop_rest = 0  # the calls to let pass before `noop` is sampled again
 
-        # This estimates the size of the reply, for writes with at least `estimate_least` words.
+        # This estimates the size of the reply, for calls with at least `estimate_least` words.
         self.estimate_reply: Callable[[Any, Any], int] | None = None
         self.estimate_least = 0
 

@@ -1,7 +1,7 @@
 """The objects that the dispatch table uses, and whose packages it may not import."""
 
 from collections.abc import Hashable, Iterable, Mapping, Sized
-from typing import Protocol
+from typing import Any, Protocol
 
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store.words import Words
@@ -30,6 +30,12 @@ class BlockedClients(Protocol):
 
     def touched(self, keys: KeysByDatabase) -> None:
         """Wake the clients that wait for any of these keys."""
+
+    def fills_of(self, command: BoundCommand, words: Words) -> list[Any]:
+        """List the awaited keys to which a write may add elements."""
+
+    def serve_ahead(self, fills: list[Any]) -> None:
+        """Propose the attempts of the clients that writes in flight may serve."""
 
     def all_touched(self) -> None:
         """Wake all clients, because a snapshot has replaced the data."""

@@ -280,6 +280,9 @@ class DispatchTable:
             command.is_long = partial(spec.is_long, self._host.store.databases.at(target))
         if spec.quick_if is not None and spec.is_built_in:
             command.quick_if = partial(spec.quick_if, self._host.store.databases.at(target))
+        if spec.weigh is not None:
+            command.estimate_reply = self._in_database(target, spec.weigh)
+        command.estimate_least = spec.weigh_least
         if spec.logged:
             self._add_write_checks(command, spec, target)
         if spec.is_blocking:
@@ -295,11 +298,6 @@ class DispatchTable:
             command.noop = self._bind(spec, target, _with_text(spec, idle), writes=False)
         command.noop_if = spec.idle_if
         command.noop_least = spec.idle_least
-
-        # How large will its reply be?
-        if spec.weigh is not None:
-            command.estimate_reply = self._in_database(target, spec.weigh)
-        command.estimate_least = spec.weigh_least
 
         # Are its arguments valid, and do all nodes understand them?
         command.prepare = spec.prepare

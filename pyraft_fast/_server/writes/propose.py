@@ -238,9 +238,9 @@ class Proposer:
 
     def may_piggyback(self, requester: Requester) -> bool:
         """Whether the next read of a requester goes along with its write in the open batch."""
-        return (
-            requester.batch_serial == self.serial and requester.piggybacks < bounds.batch_reads_max
-        )
+        if requester.batch_serial != self.serial or requester.queued:
+            return False
+        return requester.piggybacks < bounds.batch_reads_max
 
     def piggyback(self, requester: Requester, command: BoundCommand, words: Words) -> None:
         """Let a read piggyback on the open batch, behind the write of its requester there."""

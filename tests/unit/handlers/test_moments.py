@@ -4,13 +4,13 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from pyraft_fast import Machine, Timers, raft, read, write
+from pyraft_fast import Machine, RaftNode, Timers, raft, read, write
 from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._storage.snapshot import read_meta
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.store import Store
 from pyraft_fast.testing import Cluster, _consensus
-from tests.unit.server.fake import FakeLog, running
+from tests.unit.server.fake import Client, FakeLog, running
 
 TIME = "local time = redis.call('time') return time[1] * 1000000 + time[2]"
 SCRIPT = f'EVAL "{TIME}" 0'
@@ -122,6 +122,25 @@ def test_the_writes_of_a_machine_get_moments_that_all_nodes_go_on_from(monkeypat
             cluster[Chat].say("computed")
             cluster.command("relay", "in a handler")
         assert cluster[Chat].so_far() == ["computed", "computed", "in a handler"] * 3
+
+
+class Audit(Machine):
+    count: int = 0
+
+    @write
+    def stamp(self) -> int:
+        self.count += 1
+        return round(self.now.timestamp() * 1e6)
+
+
+def test_the_time_rises_in_a_pipeline_of_scripts_and_a_machines_writes(tmp_path):
+    node = RaftNode("1", "127.0.0.1:0", folder=tmp_path, fsync="never", machines=[Audit], expect=1)
+    with node, Client(node.settings.port) as client:
+        times = client.ask(*["AUDIT.STAMP", SCRIPT] * 10)
+        _, _, (inside,), last = client.ask("MULTI", SCRIPT, "EXEC", "AUDIT.STAMP")
+        first, _, _, (later,) = client.ask(SCRIPT, "MULTI", "AUDIT.STAMP", "EXEC")
+        times += [inside, last, first, later]
+        assert times == sorted(set(times))
 
 
 class Holds(Machine):

@@ -61,7 +61,7 @@ cdef class Connection(Requester):
     cdef _update_reading(self)
     cdef begin_transaction(self, transaction)
     cpdef leave_mode(self, mode)
-    @cython.locals(is_special=bint)
+    @cython.locals(is_special=bint, begin=Py_ssize_t)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
     cpdef receive(self, message)

@@ -58,6 +58,7 @@ from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._store.targets import NOWHERE
 from pyraft_fast.errors import (
     ClusterDown,
+    CommandError,
     HandlerError,
     Loading,
     RaftException,
@@ -73,6 +74,11 @@ from pyraft_fast.protocol.replies import BYPASS, NO_REPLY, bypassed_bytes
 logger = get_logger(__name__)
 
 SMALL_OUTPUT_BYTES = 4096
+SILENCE_SECONDS = 2.0  # after this long without input, a refused client has sent everything
+TOO_MUCH_OUTPUT = (
+    "the answers before this one are too large to wait for you all at once; send this read again, "
+    "or in a pipeline without writes"
+)
 REPLY_ON, REPLY_SKIP, REPLY_OFF = range(3)  # the modes of CLIENT REPLY
 
 
@@ -155,7 +161,11 @@ class Connection(Requester):
         self.socket = transport.get_extra_info("socket")
         if self.socket is not None and transport.get_extra_info("ssl_object") is None:
             self._fd = self.socket.fileno()
-        self.info.peer = address_of(transport.get_extra_info("peername"))
+        # As in Redis, a client of the Unix socket has that socket's address.
+        local = transport.get_extra_info("sockname")
+        self.info.peer = address_of(
+            local if isinstance(local, str) else transport.get_extra_info("peername")
+        )
         transport.set_write_buffer_limits(high=bounds.output_bytes_pause)
 
         self.info.born = self.info.seen = self.front.clock
@@ -169,14 +179,10 @@ class Connection(Requester):
 
     def detach(self) -> None:
         """Release the client's state after its socket has closed. Its dispatched writes go on."""
-        if self.socket is not None:
-            # `_send` may have corked the socket, so that the kernel still holds the last answer.
-            # Closing with unread input would reset the connection and drop it, whereas a shutdown
-            # sends it.
-            plain = socket.socket(fileno=self.socket.fileno())  # uvloop's wrapper has no shutdown
-            with contextlib.suppress(OSError):
-                plain.shutdown(socket.SHUT_WR)
-            plain.detach()
+        # `_send` may have corked the socket, so that the kernel still holds the last answer.
+        # Closing with unread input would reset the connection and drop it, whereas a shutdown
+        # sends it.
+        self._end_output()
         self.transport = None
         self.socket = None
         self._dispatch = None
@@ -201,6 +207,14 @@ class Connection(Requester):
         self.transaction = None
         self.out = bytearray()
         self.front.forget(self)
+
+    def _end_output(self) -> None:
+        """Close the socket's sending side."""
+        if self.socket is not None:
+            plain = socket.socket(fileno=self.socket.fileno())  # uvloop's wrapper has no shutdown
+            with contextlib.suppress(OSError):
+                plain.shutdown(socket.SHUT_WR)
+            plain.detach()
 
     def release_socket(self, null_fd: int) -> None:
         """In a forked child, redirect the socket's descriptor to /dev/null."""
@@ -405,16 +419,31 @@ class Connection(Requester):
     def deliver(self, value: object, source: object) -> None:
         """Encode the answer to the oldest unanswered command, and the late answers behind it."""
         self.answered += 1
+        begin = len(self.out)
         is_special = self.mute or self.wants_details or self.is_packed or self.transport is None
         if is_special or not _is_plain(value):
             self.emit(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
 
-        if len(self.out) > bounds.output_bytes_max:
-            self.cut()
+        if len(self.out) > bounds.output_bytes_pause:
+            self._limit_output(begin, source)
         if self.late_at == self.answered:
             self.emit_late()
+
+    def _limit_output(self, begin: int, source: object) -> None:
+        """Refuse a read whose answer, from `begin` in `out`, does not fit behind the unread ones.
+
+        Only a read in a batch gets so far, and only if `ReplyBudget` could not foresee its size.
+        """
+        unsent_bytes = self.unsent_bytes()
+        is_read = isinstance(source, BoundCommand) and source.read
+        if is_read and unsent_bytes > bounds.output_bytes_max - bounds.output_bytes_pause:
+            if begin < len(self.out):  # it may be muted
+                del self.out[begin:]
+                self._encode(CommandError(TOO_MUCH_OUTPUT), None)
+        elif len(self.out) > bounds.output_bytes_max:
+            self.cut()
 
     def receive(self, message: PubSubMessage) -> None:
         """Send a message at the end of this turn."""
@@ -465,13 +494,12 @@ class Connection(Requester):
         if self.out and not self._send_at_once(transport) and self._send(transport):
             return
 
-        # The client has closed its sending side. It gets its remaining answers, but a blocked
-        # command is cancelled, since it could take an element for a client that is gone.
+        # The client has closed its sending side. It gets its remaining answers, but a command that
+        # has to wait is cancelled, since it could take an element for a client that is gone.
         state = self.state
         if state.has_ended:
             if state.parked is not None:
-                self.close()
-                state.parked.leave(NO_REPLY)
+                state.parked.end_input(NO_REPLY)
             elif not self.input.has_commands():
                 self.close()
 
@@ -479,6 +507,8 @@ class Connection(Requester):
             self._update_reading()
         elif self._may_close():
             transport.close()
+        elif self._fd >= 0 and not (self.waiting or self.unsent_bytes()):
+            self._end_output()  # so the client does not send us its next command
 
     def flush_with_next_answer(self) -> None:
         """Like `flush`, but keep a short output for an answer that is on its way."""
@@ -701,13 +731,22 @@ class Connection(Requester):
             self.is_reading = False
             self.transport.pause_reading()
 
-    def close_after_input(self, discard_bytes: int = 0) -> None:
+    def close_after_input(self) -> None:
         """Like `close`, but keep reading, so that a client which is still sending gets its error.
 
-        The socket stays open while output is paused, and for at least `discard_bytes` more input.
+        The socket stays open while output is paused, and while input arrives, up to its limit.
         """
-        self.state.begin_discarding(discard_bytes)
+        self.state.begin_discarding(bounds.input_bytes_max)
         self.input.clear()
+        self._close_if_silent(-1)
+
+    def _close_if_silent(self, left_before: int) -> None:
+        left = self.state.discard_bytes
+        if left == left_before:
+            self.state.discarded(left)
+            self.flush()
+        elif self.transport is not None:
+            self.front.loop.call_later(SILENCE_SECONDS, self._close_if_silent, left)
 
     def close_now(self) -> None:
         """Write the answers that exist, and close without waiting for any others."""
@@ -731,7 +770,8 @@ class Connection(Requester):
         # If an outage ends a parked command, close without a reply; see "Outages" above. A lost
         # connection also says all that UNCERTAIN would, in a way that every library knows.
         is_lost = isinstance(value, Uncertain) and self._expects_single_server()
-        if self.state.parked is not None and (is_lost or self._is_outage(value)):
+        is_cancelled = value is NO_REPLY and self.state.has_ended
+        if self.state.parked is not None and (is_lost or is_cancelled or self._is_outage(value)):
             self.mute = REPLY_OFF
             self.close()
 

@@ -6,7 +6,7 @@ cdef class ConnectionState:
     cdef readonly object phase, wait, parked
     cdef readonly bint is_open, is_blocked, is_behind, has_ended
     cdef bint _is_unread, _is_unconfirmed
-    cdef Py_ssize_t _discard_bytes
+    cdef readonly Py_ssize_t discard_bytes
 
     cpdef bint may_dispatch(self) except -1
     cpdef bint wants_input(self, bint is_authenticated, Py_ssize_t unparsed_bytes) except -1

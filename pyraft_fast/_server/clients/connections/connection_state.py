@@ -76,7 +76,7 @@ class ConnectionState:
         self._is_unread = False
         self._is_unconfirmed = False
         self.has_ended = False  # the client sends no more
-        self._discard_bytes = 0  # while DISCARDING, the least input that is still to come
+        self.discard_bytes = 0  # while DISCARDING, the input that may still come
 
     # Questions
 
@@ -99,7 +99,7 @@ class ConnectionState:
 
     def awaits_input(self) -> bool:
         """Whether the socket must stay open, because its client is probably still sending."""
-        return self.phase is Phase.DISCARDING and (self.is_behind or self._discard_bytes > 0)
+        return self.phase is Phase.DISCARDING and (self.is_behind or self.discard_bytes > 0)
 
     # Events of the commands
 
@@ -152,14 +152,14 @@ class ConnectionState:
     # Events of the end
 
     def begin_discarding(self, discard_bytes: int) -> None:
-        """Take no more commands, but receive at least `discard_bytes` more before closing."""
+        """Take no more commands, but receive up to `discard_bytes` more before closing."""
         if self.is_open:
             self._enter(Phase.DISCARDING)
-            self._discard_bytes = discard_bytes
+            self.discard_bytes = discard_bytes
 
     def discarded(self, size: int) -> None:
         """So many bytes have arrived and were dropped."""
-        self._discard_bytes = max(self._discard_bytes - size, 0)
+        self.discard_bytes = max(self.discard_bytes - size, 0)
 
     def begin_closing(self) -> None:
         """Take no more commands, and no more input."""

@@ -28,6 +28,10 @@ class ParkedReply(Future):
         """
         self.leave(answer)
 
+    def end_input(self, answer: object) -> None:
+        """Complete with `answer` instead of waiting, because the client sends no more."""
+        self.leave(answer)
+
     def expect_connection(self) -> None:
         """Note that the answer goes to a socket, so its strings need not be decoded for Python."""
 

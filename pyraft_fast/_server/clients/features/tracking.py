@@ -4,20 +4,26 @@ A read records its keys as it runs, in the thread that applies the log. So no ch
 the invalidation for a change follows the reply that it makes stale. If this node may have missed
 entries, or cannot get any, it invalidates everything.
 
-As in Redis, a key is invalidated once until it is read again. Clients in BCAST mode get
-invalidations for all keys with their prefixes that their user may read.
+As in Redis, a key is invalidated once until it is read again, and a script records the keys that it
+really reads. Clients in BCAST mode get invalidations for all keys with their prefixes that their
+user may read.
 """
 
+import contextlib
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyraft_fast._base.limits import TRACKED_BYTES_MAX
 from pyraft_fast._commands.notifications.channels import PubSubMessage
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._server.clients.connections.connection import Connection, connections_of
 from pyraft_fast._server.clients.features import subscriptions
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._store.words import Handler
+from pyraft_fast.errors import CommandError
 
 if TYPE_CHECKING:
     from pyraft_fast._server.apply.applier import Applier
@@ -32,7 +38,7 @@ Words = list[str]
 
 
 class DeferredMessage(Requester):
-    """A message that must follow the answer of a transaction, which read before the change.
+    """A message that must follow the answer of a transaction or script that read before the change.
 
     Otherwise the client would get the invalidation first, and then cache the stale answer. This is
     a `Requester` only so that it can line up behind the transaction at the end of the turn.
@@ -42,9 +48,14 @@ class DeferredMessage(Requester):
         super().__init__()
         self._connection = connection
         self._message = message
+        self._is_last = False
 
     def proceed(self) -> None:
-        self._connection.receive(self._message)
+        if self._is_last:
+            self._connection.receive(self._message)
+        else:  # the transaction may have lined up after this message
+            self._is_last = True
+            self.wake(self._connection.front.proposer.senders_to_flush)
 
 
 class TrackedClient:
@@ -59,6 +70,8 @@ class TrackedClient:
         self.caching = False  # CLIENT CACHING applies to the next command
         self.is_broken = False  # True once the `redirect` connection is found to be gone
         self.read_in_transaction = False  # its last read was part of a transaction
+        self._is_in_script = False
+        self._tracked_answer = 0  # `connection.answered` reaches this with its last tracked command
         self.dispatch_table: DispatchTable = connection.front.dispatch_table
         # The connection's cache of commands. It stays empty, so that every command calls `find`.
         self.known: Final[dict[str, BoundCommand]] = {}
@@ -77,15 +90,18 @@ class TrackedClient:
         As in Redis, keys are recorded by name alone, so a change in any database invalidates them.
         """
         command = self.dispatch_table.find(name, target)
-        # CLIENT CACHING inverts the default: OPTIN tracks only after it, and OPTOUT only without
-        # it.
-        is_tracked = self.caching if OPTIN in self.modes else not self.caching
-        if command is None or not command.read or not is_tracked or BCAST in self.modes:
+        if command is None or not command.read or not self._tracks_next():
             return command
         return self._with_tracking(command)
 
+    def _tracks_next(self) -> bool:
+        """CLIENT CACHING inverts the default: OPTIN tracks only after it, OPTOUT only without."""
+        return BCAST not in self.modes and self.caching == (OPTIN in self.modes)
+
     def advance(self, name: str) -> None:
         """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
+        if self._tracks_next():
+            self._tracked_answer = self.connection.answered + self.connection.waiting
         # CLIENT CACHING must not cancel itself. We see only the command's name here, so no
         # subcommand of CLIENT resets the flag.
         if name != "client" and self.connection.transaction is None:
@@ -99,10 +115,30 @@ class TrackedClient:
             self.tracking.record(self, keys_of(words))
             return function(node, words)
 
-        tracked = command.as_read(run)
+        is_script = command.spec.runs_script
+        tracked = command.as_read(partial(self.run_script, function) if is_script else run)
         # The gate checks the number of words by these limits, which `as_read` does not copy.
         tracked.least, tracked.most = command.least, command.most
         return tracked
+
+    def is_write_tracked(self) -> bool:
+        """Whether the write that is being applied for this client may have been sent as tracked."""
+        return self.connection.answered < self._tracked_answer
+
+    def run_script(self, function: Handler, node: Any, words: Any) -> object:
+        """Run a script of this client, and record the keys that it reads."""
+        changes = self.connection.front.host.store.changes
+        changes.report_reads(self._script_reads)
+        self._is_in_script = True
+        try:
+            return function(node, words)
+        finally:
+            self._is_in_script = False
+            changes.report_reads(None)
+
+    def _script_reads(self, spec: CommandSpec, words: Any) -> None:
+        with contextlib.suppress(CommandError):  # the script must get the same error on all nodes
+            self.tracking.record(self, spec.keys.of(words))
 
     # Invalidation
 
@@ -124,9 +160,9 @@ class TrackedClient:
             recipient.receive(PubSubMessage("message", CHANNEL, keys))
 
     def _send(self, message: PubSubMessage) -> None:
-        """Send a message to the client itself, behind the answer of an unfinished EXEC."""
+        """Send a message to the client itself, behind the answer of its script or EXEC."""
         connection = self.connection
-        if connection.state.is_blocked and self.read_in_transaction:
+        if self._is_in_script or (connection.state.is_blocked and self.read_in_transaction):
             DeferredMessage(connection, message).wake(connection.front.proposer.senders_to_flush)
             connection.front.flush_soon()
         else:
@@ -191,6 +227,13 @@ class TrackingTable(Requester):
         for prefix in prefixes:
             client.prefixes[prefix] = None
             self._broadcast.setdefault(prefix, {})[client] = None
+
+    def run_script(self, function: Handler, node: Any, words: Any) -> object:
+        """Apply a script from the log. Its reads are recorded if a tracking client has sent it."""
+        client = self.clients.get(cast(Connection, self._applier.author()))
+        if client is None or not client.is_write_tracked():
+            return function(node, words)
+        return client.run_script(function, node, words)
 
     def record(self, client: TrackedClient, keys: list[Any]) -> None:
         """Record that a client has read these keys."""

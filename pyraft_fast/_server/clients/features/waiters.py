@@ -15,7 +15,8 @@ Each run of the command is an *attempt*. A handler that finds nothing returns a 
                         attempt 2 is applied, and A gets x
 
 Unlike in Redis, time passes during attempt 2. A client of another node may take x first, or A may
-time out or disconnect. `Waits._tried` deals with those cases.
+time out or disconnect. `Waits._tried` deals with those cases. If B has pipelined a further command,
+attempt 2 is proposed ahead of that one (`fills`).
 
 A write is tried as a no-op, without the log, while its command's `noop_score` is high enough. We
 set that score to steer each attempt.
@@ -25,7 +26,8 @@ import asyncio
 import contextlib
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Mapping
-from itertools import islice
+from itertools import filterfalse, islice
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakSet
 
@@ -38,6 +40,7 @@ from pyraft_fast._native._raw_text import decode_raw, has_raw
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.clients.connections.connection import connections_of
 from pyraft_fast._server.clients.connections.parked import ParkedReply
+from pyraft_fast._server.clients.features.fills import FILLS, Fill, fills_of
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
@@ -59,6 +62,8 @@ type Keys = Mapping[int, Iterable[Any]]  # by database
 type Queues = dict[tuple[Any] | None, dict[Waiter, None]]
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 RETRY_SECONDS: Final = 0.1  # before we retry an attempt that was refused
+# A client that ends its input later than this after its command has lost patience, and is gone.
+HALF_CLOSE_SECONDS: Final = 0.25
 NOT_DISMISSED: Final = sentinel("NOT_DISMISSED")
 
 
@@ -121,6 +126,16 @@ class Waiter(ParkedReply):
     def dismiss(self, answer: object) -> None:
         self.waits.dismiss(self, answer)
 
+    def end_input(self, answer: object) -> None:
+        """Let the first attempt finish, unless the client has given up on it."""
+        if self.wait is not None:
+            self.leave(answer)
+        elif self.last_answer is NOT_DISMISSED:
+            if self.waits.loop.time() < self.born + HALF_CLOSE_SECONDS:
+                self.last_answer = answer
+            else:
+                self.leave(answer)
+
     def expect_connection(self) -> None:
         self.is_for_connection = True
 
@@ -163,9 +178,10 @@ class Waiter(ParkedReply):
 class WaiterCall(Call):
     """One run of a waiter's command."""
 
-    __slots__ = ("promised", "waiter")
+    __slots__ = ("is_ahead", "promised", "waiter")
 
     waiter: Waiter
+    is_ahead: bool  # it was proposed before the write that is to serve it had run
     promised: tuple[Any, ...]  # its keys in `Front.promised`
 
     def deliver(self, value: object, source: object) -> None:
@@ -267,7 +283,7 @@ class Waits:
             self.end(waiter, error)
             return None
 
-    def _try(self, waiter: Waiter) -> None:
+    def _try(self, waiter: Waiter, is_ahead: bool = False) -> None:
         """Start an attempt. If one is in flight, only note that another may be needed."""
         if waiter.is_trying or waiter not in self.waiters:
             waiter.has_missed = True
@@ -279,7 +295,10 @@ class Waits:
         waiter.is_trying = True
         attempt = WaiterCall(words, waiter.worker_offset, Future(words))
         attempt.waiter = waiter
+        attempt.is_ahead = is_ahead
         attempt.promised = ()
+        if is_ahead:
+            self._front.proposer.follow(attempt)  # so that even a read runs at this very place
         if waiter.wait is not None and waiter.wait.takes:
             # We expect an element, so the attempt goes straight to the log. Meanwhile, `promised`
             # makes clients' reads of these keys run behind the attempt. Otherwise an LLEN right
@@ -308,7 +327,9 @@ class Waits:
         waiter.is_trying = False
         self._release_promised(attempt)
 
-        if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
+        if isinstance(value, WrongType) and (
+            attempt.is_ahead or self._words(waiter) != attempt.words
+        ):
             # A key changed its type while the attempt was in flight. Try again with revised words.
             value = waiter.wait
             waiter.has_missed = True
@@ -530,6 +551,21 @@ class Waits:
                         self._try(waiter)  # ahead of whatever the pushing client sends next
                     else:
                         self.loop.call_soon(self._try, waiter)
+
+    def fills_of(self, command: BoundCommand, words: Words) -> list[Fill]:
+        """List the awaited keys to which a write may add elements."""
+        return fills_of(command, words, self._queues.get(database_of(command.target), ()))
+
+    def serve_ahead(self, fills: list[Fill]) -> None:
+        """Propose attempts right behind the writes in flight that may have something for them."""
+        with self._front.reader.read_queue.lock:
+            for target, key, elements in fills:  # a served BLMOVE adds its destination
+                for group, queue in list(self._queues[database_of(target)].get(key, {}).items()):
+                    idle = filterfalse(attrgetter("is_trying"), queue)
+                    for waiter in list(islice(idle, None if group is None else elements)):
+                        self._try(waiter, is_ahead=True)
+                        if waiter.is_trying and waiter.command.name in FILLS:
+                            fills += self.fills_of(waiter.command, waiter.cmd)
 
     def all_touched(self) -> None:
         """Check every waiter after a snapshot has replaced the data."""

@@ -25,7 +25,10 @@ cdef class Dispatcher:
     cdef Front _front
     cdef Window _window
     cdef double _throttled_at
-    cdef Py_ssize_t _unanswered_bytes, _exec_answer
+    cdef Py_ssize_t _unanswered_bytes, _exec_answer, _handler_answer
+    cdef object _waits
+    cdef dict _waiters
+    cdef list _fills
     cdef bint _is_pumping
     cdef ReadGroup _group
 
@@ -44,6 +47,8 @@ cdef class Dispatcher:
         client=Connection, front=Front, command=BoundCommand, added_bytes=cython.longlong
     )
     cdef _offer(self, words)
+    @cython.locals(client=Connection, inner=BoundCommand)
+    cdef _start_in_order(self, BoundCommand command, words)
     @cython.locals(client=Connection, reader=Reader)
     cdef _start(self, BoundCommand command, words)
     @cython.locals(client=Connection)

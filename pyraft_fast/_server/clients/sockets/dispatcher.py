@@ -15,6 +15,7 @@ from asyncio import Transport
 from typing import Any
 
 from pyraft_fast._calling.packed_calls import unpack_call
+from pyraft_fast._commands.envelope import inner_command, inner_name, is_wrapped
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.pins import mark_as_text
 from pyraft_fast._commands.raft_spellings import respelled
@@ -23,6 +24,7 @@ from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
 from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.clients.connections.connection_state import GATE, NOTHING, WaitReason
 from pyraft_fast._server.clients.features import debugger, monitor, subscriptions, transactions
+from pyraft_fast._server.clients.features.fills import FILLS, Fill
 from pyraft_fast._server.clients.features.long_reads import in_steps
 from pyraft_fast._server.clients.features.transactions import Transaction, exec_words
 from pyraft_fast._server.clients.window import Window
@@ -44,6 +46,11 @@ class Dispatcher:
         self._throttled_at = 0.0  # when an attempt last ended with a wait
         self._unanswered_bytes = 0  # received since all commands were last answered
         self._exec_answer = 0  # `connection.answered` reaches this with the latest EXEC's reply
+
+        self._handler_answer = 0  # the same for the latest handler or script that may write
+        self._waits = self._front.dispatch_table.waits
+        self._waiters = self._waits.waiters
+        self._fills: list[Fill] = []  # of the latest write or transaction
 
         # These last for one call of `pump`.
         self._is_pumping = False
@@ -116,15 +123,14 @@ class Dispatcher:
     def _refuse_input(self, failure: str) -> None:
         """Answer invalid input, and close the connection.
 
-        An argument that is too large is received first, but only up to the limit on input.
-        `refused_bytes` is its size, or 0 for other errors.
+        A command that is too large is received first, but only up to the limit on input.
+        `refused_bytes` is the least that is left of it, or 0 for other errors.
         """
         client = self.connection
         size = self.input.parser.refused_bytes
         if 0 < size <= bounds.input_bytes_max:
             client.reply(ProtocolError(f"{failure}; {self._front.limits.size_advice()}"))
-            # The argument and its line end are still to come, less the part that has arrived.
-            client.close_after_input(size + len(b"\r\n") - self.input.parser.pending)
+            client.close_after_input()
         else:
             client.reply(ProtocolError(failure))
             client.close()
@@ -239,6 +245,8 @@ class Dispatcher:
         """Start or refuse a command, or return what it has to wait for."""
         client = self.connection
         front = self._front
+        if self._fills and client.transaction is None:
+            self._serve_blocked_clients()
         if client.waiting + client.late.size >= bounds.pipeline_commands_max:
             return WaitReason.ANSWERS
         if self._window.is_full(client.answered, client.waiting):
@@ -283,6 +291,9 @@ class Dispatcher:
         added_bytes = front.proposer.added_bytes
         if client.transaction is None and command.read:
             self._read(command, words)
+        elif command.write and (command.runs_program or self._waiters) and not client.is_packed:
+            if (wait := self._start_in_order(command, words)) is not NOTHING:
+                return wait
         elif (wait := self._start(command, words)) is not NOTHING:
             return wait
         self._window.add(command, front.proposer.added_bytes - added_bytes)
@@ -293,6 +304,37 @@ class Dispatcher:
         if front.monitors and command.name != "monitor":
             monitor.show(client, sent)
         return NOTHING
+
+    def _start_in_order(self, command: BoundCommand, words: list[str]) -> WaitReason:
+        """Like `_start`, for a write that may look at the time or serve blocked clients."""
+        client = self.connection
+        inner, inner_words = command, words
+        if command.find_inner is not None and is_wrapped(words):
+            inner = command.find_inner(inner_name(words)) or command
+            inner_words = inner_command(words)
+
+        # A machine's write takes its time before it is logged, and a handler only afterwards. So
+        # the former would see an earlier time than a handler that is still in flight ahead of it.
+        if inner.is_machine:
+            if client.waiting and client.answered < self._handler_answer:
+                return WaitReason.ANSWERS
+            return self._start(command, words)
+        if inner.runs_program:
+            self._handler_answer = client.answered + client.waiting + 1
+
+        wait = self._start(command, words)
+        if wait is NOTHING and self._waiters and (inner.runs_program or inner.name in FILLS):
+            self._fills += self._waits.fills_of(inner, inner_words)
+        return wait
+
+    def _serve_blocked_clients(self) -> None:
+        """Let the clients that the latest write may serve go ahead of the next command."""
+        client = self.connection
+        fills, self._fills = self._fills, []
+        if client.noop_writes:
+            self._front.proposer.propose_queued(client)
+        if client.waiting:  # otherwise it has woken them itself
+            self._waits.serve_ahead(fills)
 
     def _start(self, command: BoundCommand, words: list[str]) -> WaitReason:
         """Pass on an admitted command other than a plain read, or return what it waits for."""
@@ -435,7 +477,7 @@ class Dispatcher:
         ):
             front.proposer.follow(client)
 
-        if front.proposer.may_piggyback(client):
+        if front.proposer.may_piggyback(client) and client.budget.admits_read(command, words):
             front.proposer.piggyback(client, command, words)
         else:
             self._group = front.reader.join(client, command, words, self._group)

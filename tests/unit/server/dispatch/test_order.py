@@ -236,10 +236,10 @@ def test_keys_that_cannot_be_compared_fail_in_the_handlers_that_meet_them(tmp_pa
 def test_answers_of_one_batch_are_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Piggybacked reads are answered together, so a short pipeline can produce a lot of output."""
+    """The writes of a batch are answered together, so a few can produce a lot of output."""
     monkeypatch.setattr(bounds, "output_bytes_max", 1 << 20)
     with running(tmp_path) as node, node.client() as client:
-        node.worker.handler["much"] = [lambda host, words: "x" * 100_000, "r", 0, 0]
+        node.worker.handler["much"] = [lambda host, words: "x" * 100_000, "we", 0, 0]
         held: list[int] = []
         clients = service(node).front.clients
         node.worker.handler["look"] = [

@@ -118,7 +118,7 @@ def test_a_command_past_the_limit_is_refused(tmp_path: Path, setting: str, reaso
 def test_a_client_can_finish_a_huge_command_and_read_the_error(tmp_path: Path, size: int) -> None:
     with configured(tmp_path, "") as (node, admin), node.client() as client:
         answer = client.ask(f"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n{'x' * size}")
-        assert "a command may have 67,108,864 bytes" in answer
+        assert "and 67,108,864 bytes" in answer
         eventually(lambda: len(service(node).front.clients) == 1)
         assert admin.ask("EXISTS k") == 0
 

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.clients.connections import connection
+from pyraft_fast._server.clients.features import waiters
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running
 
 
@@ -172,6 +174,60 @@ def test_a_client_that_closes_its_side_gets_answers_that_were_on_hold(tmp_path: 
         assert client.ended()
 
 
+@pytest.mark.parametrize(
+    "command, reply",
+    [
+        ("BLPOP jobs 0", ["jobs", "a"]),
+        ("BLMOVE jobs taken LEFT LEFT 0", "a"),
+        ("XREAD BLOCK 0 STREAMS events 0", [["events", [["1-1", ["a", "b"]]]]]),
+    ],
+)
+def test_closing_its_side_cancels_only_a_command_that_has_to_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, reply: object
+) -> None:
+    monkeypatch.setattr(waiters, "HALF_CLOSE_SECONDS", 60.0)
+    with running(tmp_path) as node, node.client() as client, node.client() as other:
+        other.ask("RPUSH jobs a", "XADD events 1-1 a b")
+        holder = node.engine.thread.service.replica.checks.monitor.holder
+
+        def send() -> None:  # the node gets the commands and their end together
+            holder.require(1 << 40)
+            client.send(command, "SET done 1", "BLPOP empty 0", "SET done 2")
+            client.socket.shutdown(socket.SHUT_WR)
+
+        node.in_loop(send)
+        while holder.idle:
+            node.in_loop(lambda: None)
+        node.in_loop(lambda: holder.confirm(1 << 40))
+        assert [client.reply(), client.reply()] == [reply, "OK"]
+        assert client.ended()
+        assert other.ask("RPUSH empty x", "LLEN empty", "GET done") == [1, 1, "1"]
+
+
+@pytest.mark.parametrize(
+    "head, piece",
+    [(b"*1100000\r\n", b"$1\r\nx\r\n"), (b"*3\r\n$70000000\r\n", b"x" * 80)],
+    ids=["words", "bytes"],
+)
+def test_a_command_that_is_too_large_is_received_before_the_close(
+    tmp_path: Path, head: bytes, piece: bytes
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.socket.sendall(head + piece * 1_100_000)
+        assert "1,048,576 words and 67,108,864 bytes" in client.reply()
+        assert client.ended()
+
+
+def test_a_refused_client_that_falls_silent_is_closed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(connection, "SILENCE_SECONDS", 0.01)
+    with running(tmp_path) as node, node.client() as client:
+        client.send("*1100000")
+        assert client.reply().startswith("-ERR Protocol error")
+        eventually(lambda: not node.engine.thread.service.front.clients)
+
+
 def test_too_many_clients_are_told(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as one, node.client() as two:
         assert one.ask("CONFIG SET maxclients 2") == "OK"
@@ -199,7 +255,7 @@ def test_a_client_that_does_not_read_is_paused_then_cut(
         assert len(held.out) < 4 * 1024 * 1024
         assert [lazy.reply() for _ in range(1000)] == [big] * 1000
         with contextlib.suppress(OSError):
-            lazy.send(*["SET k " + big[:30_000], "GET k"] * 1000)
+            lazy.send(*["EVAL \"return redis.call('GET', 'k')\" 0"] * 1000)
         while len(node.engine.thread.service.front.clients) > 1:
             assert client.ask("PING") == "PONG"
 

@@ -263,3 +263,37 @@ def test_a_key_that_its_own_read_evicts_does_not_stay_cached(
             first.ask("SET a new")
             second.take()
             assert "a" not in second.kept
+
+
+READ = "\"return redis.call('GET', ARGV[1])\" 1 named"
+READ_AND_SET = "EVAL \"redis.call('GET', 'a'); return redis.call('INCR', 'a')\" 0"
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["CLIENT TRACKING ON", f"EVAL {READ} a"],
+        ["CLIENT TRACKING ON", f"EVAL_RO {READ} a"],
+        ["CLIENT TRACKING ON", "MULTI", f"EVAL {READ} a", "EXEC"],
+        ["CLIENT TRACKING ON OPTIN", "CLIENT CACHING YES", f"EVAL {READ} a", f"EVAL {READ} b"],
+        ["ACL SETUSER u on >p ~* +@all -del", "AUTH u p", "CLIENT TRACKING ON", f"EVAL {READ} a"],
+    ],
+)
+def test_the_keys_that_a_script_reads_are_tracked(tmp_path: Path, lines: list[str]) -> None:
+    with (
+        running(tmp_path) as node,
+        node.client() as other,
+        Cacher(node.engine.port, "HELLO 3", *lines) as client,
+    ):
+        other.ask(f"EVAL {READ} b", "MSET a 1 b 1 named 1")
+        assert client.take() == [["invalidate", ["a"]]]
+
+
+@pytest.mark.parametrize("lines", [[READ_AND_SET], ["MULTI", READ_AND_SET, "EXEC"]])
+def test_a_script_that_changes_what_it_has_read_answers_first(
+    tmp_path: Path, lines: list[str]
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("HELLO 3", "CLIENT TRACKING ON")
+        assert "invalidate" not in str(client.ask(*lines))
+        assert client.reply() == ["invalidate", ["a"]]

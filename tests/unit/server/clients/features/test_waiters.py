@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._server.clients.features import waiters
 from pyraft_fast.errors import ClusterDown
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 
@@ -99,6 +100,22 @@ def test_an_element_that_arrives_while_a_reply_is_held_is_not_missed(tmp_path: P
         assert client.reply() == 1
         waiter.socket.settimeout(10)
         assert waiter.reply() == ["queue", "x"]
+
+
+def test_a_client_that_gives_up_on_its_first_attempt_takes_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(waiters, "HALF_CLOSE_SECONDS", 0.0)
+    with running(tmp_path) as node:
+        with node.client() as waiter:
+            waiter.ask("SELECT 3", "RPUSH queue x")
+            node.log.commit = False
+            waiter.send("BLPOP queue 0")
+            eventually(lambda: node.log.kept)
+        eventually(lambda: not service(node).waits.waiters)
+        node.in_loop(lambda: take(node))
+        node.in_loop(lambda: None)
+        eventually(lambda: queue_of(node) == ["x"])
 
 
 def test_a_caller_that_gives_up_takes_nothing(tmp_path: Path) -> None:
