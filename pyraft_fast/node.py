@@ -369,7 +369,7 @@ class RaftNode(NodeContextManager):
         If you give the `client`'s address, ACL LOG records a wrong password for a known user.
         Raises WrongPass, and Unavailable while the node does not know the cluster's users.
         """
-        if not self.engine.status.knows_users:
+        if not self.engine.status.knows_users(["info"]):
             raise TryAgain("the node is starting, or runs in another process")
         users = self.store.databases.users
         try:

@@ -6,18 +6,23 @@ A *section* is one of the machine's dicts, or all of its other fields together. 
 `preview` looks like this:
 
     {"counts": {"orders": 25, "single values": 1}, "part": "orders", "from": 10, "step": 10,
-     "type": "dict[str, Order]", "columns": ["key", "item"], "rows": [["a", "pen"], ...]}
+     "type": "dict[str, Order]", "columns": ["key", "item"], "rows": [["a", "pen"], ...],
+     "names": ["a", ...]}
+
+Each row's item can be looked up by its entry in `names`, which is None if its key is secret.
 
 Names that begin with "@" are our own bookkeeping, and are left out.
 """
 
 import json
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Final
 
 import msgspec
 
 from pyraft_fast._native._elements import keys_at
+from pyraft_fast._output.escapes import escaped, unescaped
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME, without_secret_values
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
@@ -88,7 +93,7 @@ def _single_values(
         if hasattr(release.machine, name):
             data = Redactor(release, forms[name], name).shown(getattr(release.machine, name))
         rows.append([name, forms[name].title, _text(data, length_max)])
-    return {"type": "", "columns": ["field", "type", "value"], "rows": rows}
+    return {"type": "", "columns": ["field", "type", "value"], "rows": rows, "names": names}
 
 
 def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dict[str, Any]:
@@ -97,15 +102,17 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
     if wanted is None:
         keys = [*map(table.key_of, keys_at(table.data, [*ranks]))]
     else:
-        keys = [_read_key(table, wanted)]
+        keys = _look_up(table, wanted)
 
     length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
     key_redactor = Redactor(release, table.key_form, name)
     redactor = Redactor(release, table.form, name)
-    items = []
+    items, names = [], []
     for key in keys:
         if key in table:  # it may have expired
-            key_text = _text(key_redactor.shown(key), ITEM_LENGTH_MAX)
+            shown = key_redactor.shown(key)
+            key_text = _text(escaped(shown) if isinstance(shown, str) else shown, ITEM_LENGTH_MAX)
+            names.append(None if REDACTED in key_text else escaped(table.find_name(key)))
             items.append((key_text, redactor.fields(key_text, table[key])))
 
     # Items may have different fields, as in a union. Each field of any item gets a column.
@@ -116,17 +123,23 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
         for key_text, fields in items
     ]
     title = f"dict[{table.key_form.title}, {table.form.title}]"
-    return {"type": title, "columns": ["key", *columns], "rows": rows}
+    return {"type": title, "columns": ["key", *columns], "rows": rows, "names": names}
 
 
-def _read_key(table: Any, text: str) -> Any:
-    try:
-        return table.key_form.read(text)
-    except msgspec.DecodeError, ValueError:
+def _look_up(table: Any, text: str) -> list[Any]:
+    """List the key that a text stands for: as it is stored, as it is shown, or without escapes."""
+    if (name := unescaped(text)) in table.data:
+        return [table.key_of(name)]
+    keys = []
+    for word in (name, text):
+        with suppress(msgspec.DecodeError, ValueError):
+            keys.append(table.key_form.read(word))
+    if not keys:
         raise CommandError(
             f"the keys of {table.store_name} are {table.key_form.title}; "
             "write one as the table shows it"
-        ) from None
+        )
+    return [key for key in keys if key in table][:1]
 
 
 class Redactor:
@@ -219,5 +232,5 @@ def _leaf_text(value: Any) -> str:
     """Return readable text for a value that JSON has no type for, such as bytes or a date."""
     if isinstance(value, bytes | bytearray):
         # A character has at most 4 bytes in UTF-8, so this is enough to fill the longest cell.
-        return value[: 4 * ITEM_LENGTH_MAX].decode(errors="backslashreplace")
+        return escaped(value[: 4 * ITEM_LENGTH_MAX].decode(errors="surrogateescape"))
     return str(msgspec.to_builtins(value, enc_hook=str))

@@ -10,21 +10,25 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.e2e.cluster import eventually
-from tests.e2e.http_client import login
 
 FLAGS: Final = (
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
     "--disable-background-networking", "--disable-component-update", "--remote-debugging-pipe",
 )  # fmt: skip
+AWAITED: Final = 1  # the id of a request whose answer is needed
+IGNORED: Final = 2
 
 
 class Browser:
-    """One tab. `errors` collects uncaught exceptions and violations of the security policy."""
+    """One tab. `errors` collects uncaught exceptions and violations of the security policy.
 
-    def __init__(self, profile: Path) -> None:
+    A prompt for a password gets the first of `logins`, or is cancelled if there is none.
+    """
+
+    def __init__(self, profile: Path, *more_flags: str) -> None:
         program = shutil.which("chromium")
         assert program is not None, "chromium is not installed"
-        flags = [*FLAGS, f"--user-data-dir={profile}"]
+        flags = [*FLAGS, *more_flags, f"--user-data-dir={profile}"]
         flags += ["--no-sandbox"] if os.geteuid() == 0 else []  # it does not start as root without
         self._process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 >/dev/null 2>&1 </dev/null', "sh", program, *flags],
@@ -33,6 +37,8 @@ class Browser:
         self._unread = b""
         self._session: dict[str, str] = {}
         self.errors: list[Any] = []
+        self.logins: list[tuple[str, str]] = []
+        self.prompts = 0
 
     def __enter__(self) -> Browser:
         return self
@@ -46,21 +52,39 @@ class Browser:
         self._session = self.call("Target.attachToTarget", flatten=True, **tab)
         self.call("Runtime.enable")
         self.call("Log.enable")
+        self.call("Fetch.enable", handleAuthRequests=True, patterns=[{"urlPattern": "*/login?*"}])
         self.call("Page.navigate", url=url)
 
     def call(self, method: str, **params: Any) -> Any:
-        assert self._process.stdin is not None
-        request = {"id": 1, "method": method, "params": params, **self._session}
-        self._process.stdin.write(json.dumps(request).encode() + b"\0")
-        while "id" not in (message := self._receive()):
-            is_violation = message["params"].get("entry", {}).get("source") == "security"
-            if is_violation or message["method"] == "Runtime.exceptionThrown":
-                self.errors.append(message["params"])
+        self._send(AWAITED, method, **params)
+        while (message := self._receive()).get("id") != AWAITED:
+            if "method" in message:
+                self._handle(message["method"], message["params"])
         # A call that meets a navigation loses its page, and `eventually` then asks the new one.
         if "navigated" in message.get("error", {}).get("message", ""):
             raise ConnectionResetError(message["error"]["message"])
         assert "result" in message, f"{method}: {message}"
         return message["result"]
+
+    def _handle(self, event: str, params: Any) -> None:
+        is_violation = params.get("entry", {}).get("source") == "security"
+        if is_violation or event == "Runtime.exceptionThrown":
+            self.errors.append(params)
+        elif event == "Fetch.requestPaused":
+            self._send(IGNORED, "Fetch.continueRequest", requestId=params["requestId"])
+        elif event == "Fetch.authRequired":
+            self.prompts += 1
+            answer = {"response": "CancelAuth"}
+            if self.logins:
+                name, password = self.logins.pop(0)
+                answer = {"response": "ProvideCredentials", "username": name, "password": password}
+            reply = {"requestId": params["requestId"], "authChallengeResponse": answer}
+            self._send(IGNORED, "Fetch.continueWithAuth", **reply)
+
+    def _send(self, id: int, method: str, **params: Any) -> None:
+        assert self._process.stdin is not None
+        request = {"id": id, "method": method, "params": params, **self._session}
+        self._process.stdin.write(json.dumps(request).encode() + b"\0")
 
     def _receive(self) -> Any:
         assert self._process.stdout is not None
@@ -95,10 +119,11 @@ class Browser:
         """Wait until the visible text of an element contains `text`."""
         eventually(lambda: text in self.text(selector), what=lambda: f"{text}\n{self.text('body')}")
 
-    def log_in(self, name: str, password: str) -> None:
-        """Send this login with every request, as a browser does once its prompt is answered."""
-        self.call("Network.enable")
-        self.call("Network.setExtraHTTPHeaders", headers=login(name, password))
+    def log_in(self, selector: str, name: str, password: str) -> None:
+        """Click a button that prompts for a password, and answer."""
+        self.logins.append((name, password))
+        self.shows(selector, " ")
+        self.click(selector)
 
     def resize(self, width: int, height: int = 600, scale: float = 1) -> None:
         metrics = {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False}

@@ -15,6 +15,7 @@ from tests.e2e.cluster import LOOPBACK, PATIENT, Cluster, Node, eventually, free
 from tests.e2e.http_client import ask
 
 SHOP: Final = """
+import os
 import time
 from pydantic import SecretStr
 from pyraft_fast import Machine, raft, write
@@ -24,12 +25,17 @@ class OutOfStock(Exception):
 
 class Orders(Machine):
     items: dict[int, str]
+    parcels: dict[bytes, str]
 
     @write
     def add(self, id: int, item: str) -> None:
         if item == "unicorn":
             raise OutOfStock("we have no unicorns")
         self.items[id] = item
+
+    @write
+    def ship(self, code: bytes, note: str) -> None:
+        self.parcels[code] = note
 
     @write
     def cancel(self, id: int) -> None:
@@ -47,8 +53,17 @@ def report(node, key: raft.Key, seconds: float, note: str) -> None:
 def remember(node, key: raft.Key) -> None:
     node.data[key] = {"name": "Ann", "tags": ["new", 7], "login": {"password": "sesame"}}
 
-raise SystemExit(raft.make_default_node(machines=[Orders], handlers=[report, remember]).run())
+SETTLE_SECONDS = float(os.environ.get("SETTLE_SECONDS", 0))
+
+@raft.write_handler
+def settle(node, key: raft.Key) -> None:
+    time.sleep(SETTLE_SECONDS)
+    node.data[key] = "settled"
+
+handlers = [report, remember, settle]
+raise SystemExit(raft.make_default_node(machines=[Orders], handlers=handlers).run())
 """
+APPLICATION: Final = "on >word ~shop:* &shop:* +@all -@admin -@dangerous"  # as in security.md
 # Customers keep this pace, so that a dip in the curves comes from the cluster and not the host.
 ROUND_SECONDS: Final = 0.1
 ROUND_ORDERS: Final = 100

@@ -156,7 +156,7 @@ def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int])
         client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
     assert [ask(port, path)[0] for path in ("/errors.json", "/errors.json?quiet")] == [401, 403]
     refused = ("", "reader:wrong", "elsewhere:word", "caller:word")
-    assert [look(login) for login in refused] == [401] * 4
+    assert [look(login) for login in refused] == [401, 401, 403, 403]
     assert look("reader:word") == 200
 
     def state(login: str) -> tuple[int, str]:
@@ -217,7 +217,7 @@ def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> 
         shows("#events", f"node {old} came back")
         with Client(f":{dev.ports[old % 3]}") as client:
             client.command("ACL", "SETUSER", "default", ">word")
-        shows("#message", "Log in as a user")
+        shows("#message", "Log in first")
         shows("#commands .error", "SLOWLOG")
         assert not browser.text("#rows") and not browser.text("#parts")
         dev.type(str(old % 3 + 1))

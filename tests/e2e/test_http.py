@@ -136,13 +136,13 @@ def test_others_need_the_password_but_probes_do_not(node: Node) -> None:
     status, _, headers = ask(port, "/metrics")
     assert status == 401 and headers["www-authenticate"].startswith("Basic")
     wrong = base64.b64encode(b"default:sesame").decode()
-    assert ask(port, "/", Authorization=f"Basic {wrong}")[0] == 401
+    assert ask(port, "/status.json", Authorization=f"Basic {wrong}")[0] == 401
     right = base64.b64encode("default:s\u00e9same".encode()).decode()
     assert ask(port, "/metrics", host="any.example", Authorization=f"Basic {right}")[0] == 200
     with node.client(password="s\u00e9same") as client:
         client.execute_command("acl", "setuser", "watcher", "on", ">watcher", "+info")
         client.execute_command("acl", "setuser", "shop", "on", ">watcher", "+get")
-    for name, status in (("watcher", 200), ("shop", 401)):
+    for name, status in (("watcher", 200), ("shop", 403)):
         given = base64.b64encode(f"{name}:watcher".encode()).decode()
         assert ask(port, "/metrics", Authorization=f"Basic {given}")[0] == status
 

@@ -1,6 +1,5 @@
 """Marked data provoke each warning that a program can cause. No open route may show a mark."""
 
-import base64
 import contextlib
 from pathlib import Path
 
@@ -9,12 +8,12 @@ import redis
 
 from pyraft_fast._server.web.server import PAGE
 from tests.e2e.cluster import PATIENT, Cluster, Node, eventually, free_port
-from tests.e2e.http_client import ask
+from tests.e2e.http_client import ask, login
 
 MARK = "MARKED"
 SECRET = f"{MARK}_HIDDEN"  # not even for those who may read the data
 PASSWORD = "long-enough-password"
-LOGIN = {"Authorization": "Basic " + base64.b64encode(f"default:{PASSWORD}".encode()).decode()}
+LOGIN = login("default", PASSWORD)
 STATE = "/state.json?machine=people&part=timers"
 PRIVATE = ("/errors.json", "/keys.json", "/slow.json")
 ROUTES = (*PAGE, "/livez", "/readyz", "/serving", "/leader", "/metrics", "/status.json")
@@ -154,6 +153,9 @@ def test_a_release_that_cannot_take_over_shows_no_data(page: Page) -> None:
     page.deploy("Migrated")
     page.shows("migration has failed (people)")
     assert f"{MARK}_PHONE" in page.details()
+    page.send("acl", "setuser", "clerk", "on", ">word", "+@all", "~shop:*")
+    refusal = ask(page.port, "/errors.json", **login("clerk", "word"))[:2]
+    assert refusal == (403, "The user clerk may not read all keys\n")
 
 
 def test_a_repair_and_a_crash_show_no_data(tmp_path: Path) -> None:

@@ -4,8 +4,11 @@ The tests leave screenshots in build/screenshots, for a person to look at.
 """
 
 import gc
+import json
 import re
+import time
 from collections.abc import Callable, Iterator
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -17,7 +20,7 @@ from tests import ROOT
 from tests.e2e.browser import Browser
 from tests.e2e.cluster import WAIT_SECONDS, Node, eventually
 from tests.e2e.http_client import ask, login
-from tests.e2e.pages import PagedCluster, customers
+from tests.e2e.pages import APPLICATION, PagedCluster, customers
 
 pytestmark = pytest.mark.long
 
@@ -296,13 +299,12 @@ def test_keys_and_slow_commands_obey_the_users_rules(
             client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
 
     visit(browser, shop.url(node), width)
-    browser.shows("#keys-message", "Log in as a user who may call INFO, and SCAN")
-    browser.shows("#slow-message", "SLOWLOG")
+    browser.shows("#keys-message", "Log in first")
+    browser.shows("#slow-message", "Log in first")
     assert browser.text("#keys-login") == browser.text("#slow-login") == "Log in"
     assert "shop:open" not in browser.text("body")
 
-    browser.log_in("clerk", "word")
-    browser.click("#keys-login")
+    browser.log_in("#keys-login", "clerk", "word")
     shows_keys(browser, "shop:open")
     browser.shows("#slow", "ORDERS.UNLOCK")
     assert browser.texts("#slow td:first-child")[:2] == ["REPORT", "REPORT shop:open"]
@@ -312,12 +314,156 @@ def test_keys_and_slow_commands_obey_the_users_rules(
     for path in ("/keys.json", "/slow.json"):
         status, text, _ = ask(port, path, **login("clerk", "word"))
         assert status == 200 and "HIDDEN" not in text and "staff" not in text
-        assert ask(port, path, **login("watcher", "word"))[0] == 401
+        assert ask(port, path, **login("watcher", "word"))[0] == 403
         assert ask(port, path, **login("clerk", "wrong"))[0] == 401
         assert "staff:ann" in ask(port, path, **login("default", "word"))[1]
-    assert ask(port, "/keys.json?database=3", **login("clerk", "word"))[0] == 401  # no SELECT
+    assert ask(port, "/keys.json?database=3", **login("clerk", "word"))[0] == 403  # no SELECT
     for query in ("cursor=x", "cursor=-1", f"cursor={2**32}", "database=99", "database=-1"):
         assert ask(port, f"/keys.json?{query}", **login("default", "word"))[0] == 400
+
+
+def test_one_login_serves_all_panels(
+    shop: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    (node,) = shop.nodes
+    with node.client() as client:
+        client.mset({"shop:open": "yes", "staff:ann": "away"})
+        client.execute_command("orders.add", 1, "pen")
+        client.execute_command("report", "staff:ann", 0.05, "")
+        client.execute_command("ACL", "SETUSER", "shop", *APPLICATION.split())
+        client.execute_command("ACL", "SETUSER", "default", ">sesame")
+    visit(browser, shop.url(node), width)
+    browser.shows("#message", "Log in first")
+    assert not browser.text("#visitor")
+
+    browser.log_in("#slow-login", "shop", "word")
+    browser.shows("#visitor", "Logged in as shop")
+    shows_keys(browser, "shop:open")
+    browser.shows("#message", "The user shop may not call RAFT.STATE")
+    browser.shows("#slow-message", "The user shop may not call SLOWLOG")
+    look("login")
+    assert browser.evaluate("byId('name').offsetHeight") < 40  # the user's name leaves it room
+
+    browser.log_in("#visitor button", "default", "sesame")
+    browser.shows("#visitor", "Logged in as default")
+    shows_keys(browser, "shop:open", "staff:ann")
+    browser.shows("#rows", "pen")
+    browser.shows("#slow", "REPORT staff:ann")
+    assert browser.prompts == 2
+
+
+def test_names_and_values_are_shown_exactly_and_found_as_shown(
+    shop: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    (node,) = shop.nodes
+    with node.client() as client:
+        client.mset({"api_keys:tenant1": "sesame", "api_keys:tenant2": "sesame"})
+        client.mset({"cart[1]": "a     b", b"id:\xff\x00": 1})
+        client.rpush("list", 'a", "b')
+        client.execute_command("orders.ship", b"\xff\x00", "a     b")
+    visit(browser, shop.url(node), width)
+    shows_keys(browser, "api_keys:tenant1", "api_keys:tenant2", "cart[1]", r"id:\xff\x00", "list")
+    browser.shows("#keys", r'["a\", \"b"]')
+    assert "a     b" in browser.text("#keys") and "sesame" not in browser.text("body")
+    browser.shows("#rows", "a     b")
+    look("exact")
+
+    for name in ("cart[1]", r"id:\xff\x00"):
+        search(browser, name)
+        shows_keys(browser, name)
+    browser.click("#rows .link")
+    browser.shows("#rows .item", "a     b")
+    assert browser.evaluate("byId('key').value") == r"\xff\x00"
+
+
+def test_a_costly_search_says_when_it_was_read(
+    shop: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    (node,) = shop.nodes
+    with node.client() as client:
+        client.mset({f"session:{number}": 1 for number in range(48_000)})
+        client.set("lock:a", "ann", ex=80)
+        client.set("lock:b", "bob")
+        visit(browser, shop.url(node), width)
+        search(browser, "lock:*")
+        shows_keys(browser, "lock:a", "lock:b")
+        expiry = browser.text("#keys td:nth-child(4)")
+        client.set("lock:a", "cyd")
+        client.delete("lock:b")
+    eventually(lambda: re.fullmatch("Read [2-9] s ago", browser.text("#keys-age")))
+    assert browser.text("#keys td:nth-child(4)") < expiry  # it counts down
+    look("costly")
+
+    browser.click("#keys-refresh")
+    shows_keys(browser, "lock:a")
+    browser.shows("#keys", "cyd")
+    search(browser, "")  # a cheap search is repeated by itself
+    eventually(lambda: not browser.text("#keys-read"))
+
+
+def test_many_slow_commands_do_not_push_out_the_slowest(
+    shop: PagedCluster, browser: Browser
+) -> None:
+    (node,) = shop.nodes
+    with node.client() as client:
+        client.execute_command("report", "slowest", 1.7, "")
+        for _ in range(135):
+            client.execute_command("report", "other", 0.03, "")
+        visit(browser, shop.url(node), 1280)
+        browser.shows("#slow tr:first-child", "REPORT slowest")
+        client.slowlog_reset()
+    eventually(lambda: "REPORT" not in browser.text("#slow"))
+
+
+def test_a_restarted_follower_catches_up_and_keeps_the_old_times(
+    shops: PagedCluster, browser: Browser, look: Look, width: int
+) -> None:
+    leader = shops.leader()
+    follower, other = (node for node in shops.nodes if node is not leader)
+    began = time.time() - 2  # the slow log has whole seconds
+    with follower.client() as client:
+        client.execute_command("DEL_NODE", other.nid)
+        for _ in range(60):
+            client.execute_command("settle", "account")
+    visit(browser, shops.url(follower), width)
+    browser.shows("#events", "members are")
+    follower.kill()
+    killed = time.time()
+    follower.start(env={"SETTLE_SECONDS": "0.1"})  # only the replay is slow
+
+    seen = set()
+
+    def has_caught_up() -> bool:
+        status, text, _ = ask(shops.http[follower.nid], "/status.json")
+        if status == 200:
+            shown = json.loads(text)
+            seen.add(shown["health"]["headline"])
+            seen.update(member["role"] for member in shown["members"])
+        if "replaying" in browser.text("#health") and "shown" not in seen:
+            assert browser.text("#health").startswith("Catching up")
+            assert len(browser.texts("#members tr")) == 2  # and not those of the replayed past
+            seen.add("shown")
+            look("catching-up")
+        return "Healthy" in seen
+
+    eventually(has_caught_up, what=lambda: str(seen))
+    assert "shown" in seen and not seen & {"Not in a cluster", "Majority lost", "down"}
+
+    def times(selector: str) -> list[float]:
+        dates = f"[...document.querySelectorAll('{selector} time')].map((one) => one.dateTime)"
+        return [
+            datetime.fromisoformat(one).timestamp()
+            for one in browser.evaluate(f"{dates}.join()").split(",")
+        ]
+
+    browser.shows("#health", "Healthy")
+    browser.shows("#slow", "SETTLE account")
+    assert all(began < when < killed for when in times("#slow"))
+    events = dict(zip(browser.texts("#events span"), times("#events"), strict=True))
+    removal = events[f"members are {', '.join(sorted([leader.nid, follower.nid]))}"]
+    (found,) = (when for text, when in events.items() if text.endswith("is the leader"))
+    assert began < removal < killed < found
+    assert min(events.values()) > began - WAIT_SECONDS  # those of the cluster's founding
 
 
 def test_a_search_of_a_million_keys_takes_only_short_steps(

@@ -18,7 +18,6 @@ from typing import Any, Final
 from pyraft_fast._base.limits import USERS_CHARS_MAX, USERS_MAX
 from pyraft_fast._commands.acl.denials import HANDLER, SCRIPT, Denials
 from pyraft_fast._commands.acl.user import Denial, User, hash_of, knows_all
-from pyraft_fast._commands.spec import built_in
 from pyraft_fast._config.passwords import passwords_in, trim
 from pyraft_fast._store.interfaces import Database, NamedDatabases
 from pyraft_fast._store.words import Words
@@ -38,7 +37,7 @@ def nobody(*_: object) -> None:
 
 
 class Users:
-    """One node's view of the users. Loop thread only, except for `check` and `may_view`."""
+    """One node's view of the users. Loop thread only, except for `check`."""
 
     __slots__ = (
         "_chars",
@@ -239,15 +238,6 @@ class Users:
         if user is None or not _accepts(user, password):
             raise WrongPass("invalid username-password pair or user is disabled.")
         return user
-
-    def may_view(self, name: str, password: str) -> bool:
-        """Whether this user may see the state of the node, as `INFO` shows it."""
-        user = self.known.get(name)
-        return (
-            user is not None
-            and _accepts(user, password)
-            and user.denial(built_in(["info"]), ["info"]) is None
-        )
 
 
 def _accepts(user: User, text: str) -> bool:

@@ -11,6 +11,7 @@ from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.cluster.roles import REMOVED, callbacks_of, line_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
+from pyraft_fast._store.store import Store
 
 RECENT_MAX: Final = 50
 
@@ -18,6 +19,11 @@ RECENT_MAX: Final = 50
 def is_down(peer: Mapping[str, Any]) -> bool:
     """Whether the link to another member is closed, or has been silent for too long."""
     return not peer.get("up", True) or peer.get("contact_ms", 0) > DOWN_MS
+
+
+def time_of_entry(store: Store) -> float:
+    """Return the Unix time at which the latest applied entry was logged."""
+    return (store.entry_ms + store.shift_ms) / 1000
 
 
 class Events:
@@ -28,13 +34,17 @@ class Events:
         self.callbacks = callbacks
         self._system = system
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
-        self._named: list[str] = []  # the members last recorded in `recent`
+        self._named: list[str] = []  # the latest members
         self._leader: str | None = None  # the last one recorded; None before the first
-        self._was_down: dict[str, bool] = {}  # for the members that this node has ever heard
+        self._was_down: dict[str, bool] = {}  # for the members that this node has ever reached
 
     def note(self, text: str) -> None:
         """Record an event for the status page. `text` must not contain keys or values."""
         self.recent.append((self._system.wall_ms() / 1000, text))
+
+    def note_applied(self, text: str) -> None:
+        """Record what the latest entry has done. In a replay, that may have been long ago."""
+        self.recent.append((time_of_entry(self._host.store), text))
 
     def role_changed(self, before: RoleStatus, now: RoleStatus, is_final: bool) -> None:
         """`is_final` is False while the applied log still keeps the node from its new role."""
@@ -72,9 +82,9 @@ class Events:
             member.nid if member.role == "voter" else f"{member.nid} (learning)"
             for member in members.members
         ]
-        if names != self._named:
-            self._named = names
-            self.note(f"members are {', '.join(names)}")
+        if self._named and names != self._named:  # the first ones are no change
+            self.note_applied(f"members are {', '.join(names)}")
+        self._named = names
 
     def peers_reported(self, peers: Sequence[Mapping[str, Any]]) -> None:
         """Record the members that have gone down or come back."""
@@ -82,7 +92,7 @@ class Events:
         self._was_down = {}
         for peer in peers:
             nid = peer["nid"]
-            if nid not in before and peer.get("contact_ms", -1) < 0:
+            if nid not in before and (is_down(peer) or peer.get("contact_ms", -1) < 0):
                 continue
             self._was_down[nid] = is_down(peer)
             if is_down(peer) != before.get(nid, False):

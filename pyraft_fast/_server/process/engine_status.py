@@ -2,6 +2,7 @@
 
 import ssl
 import threading
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol, cast
@@ -11,7 +12,8 @@ from pyraft_fast._commands.spec import built_in
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._ipc.os_threads import wait_for_event
 from pyraft_fast._server.clients.browsing.keys import search_step
-from pyraft_fast._server.clients.browsing.slow_commands import RECENT_SECONDS, slowest
+from pyraft_fast._server.clients.browsing.slow_commands import rows_of
+from pyraft_fast._server.clients.slow_log import RECENT_MINUTES
 from pyraft_fast._server.cluster.roles import NO_ROLE
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import NOBODY, Members
@@ -19,7 +21,7 @@ from pyraft_fast._server.process import node_status, usage
 from pyraft_fast._server.process.engine_calls import EngineCalls
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.serving_thread import ServingThread
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import TryAgain, WrongPass
 from pyraft_fast.future import Future
 
 INFO_SECONDS_MAX: Final = 1.0  # that another thread waits for the loop to gather INFO
@@ -195,9 +197,9 @@ class EngineStatus:
         def gather(service: NodeService) -> None:
             catalogue = Catalogue(self._host.worker_map[0].table)
             user = self._host.store.databases.users.known.get(login)
-            rows = slowest(service.front.slow_log.commands, catalogue, user)
+            rows = rows_of(service.front.slow_log.slowest.at(time.time()), catalogue, user)
             least_us = self._thread.settings.slow_us
-            future.set({"commands": rows, "least_ms": least_us / 1000, "seconds": RECENT_SECONDS})
+            future.set({"commands": rows, "least_ms": least_us / 1000, "minutes": RECENT_MINUTES})
 
         return self._calls.in_loop_soon(future, gather)
 
@@ -206,9 +208,18 @@ class EngineStatus:
         user = self._host.store.databases.users.known.get(name)
         return user is not None and user.denial(built_in(words), words) is None
 
-    def may_view(self, name: str, password: str) -> bool:
-        """Whether this user may see the node's status."""
-        return self.knows_users and self._host.store.databases.users.may_view(name, password)
+    def may_see_all_data(self, name: str) -> bool:
+        """Whether this user may see texts that can quote any key or value."""
+        user = self._host.store.databases.users.known.get(name)
+        return user is not None and user.may_see_all_data
+
+    def accepts(self, name: str, password: str) -> bool:
+        """Whether this is the user's password. Ask `knows_users` first."""
+        try:
+            self._host.store.databases.users.check(name, password)
+        except WrongPass:
+            return False
+        return True
 
     @property
     def is_starting(self) -> bool:
@@ -216,18 +227,17 @@ class EngineStatus:
         service = self._thread.service
         return service is not None and not service.state.started.done()
 
-    @property
-    def knows_users(self) -> bool:
-        """Whether the node knows enough of the users to say who may see its status.
+    def knows_users(self, words: list[str]) -> bool:
+        """Whether the node knows enough of the users to say who may run this command.
 
         Users are replicated, so a node that is behind may still have a revoked password. Until it
-        has caught up, we go by its saved copy of the users, if that is good enough for INFO.
+        has caught up, we go by its saved copy of the users, if that is good enough for clients.
         """
         service = self._thread.service
         if service is None or not service.state.started.done():
             return False
         return service.availability.is_current or (
-            service.startup_access.has_copy and service.startup_access.allows(["info"])
+            service.startup_access.has_copy and service.startup_access.allows(words)
         )
 
     def tls_context(self) -> ssl.SSLContext | None:

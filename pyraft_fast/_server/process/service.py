@@ -40,6 +40,7 @@ from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.clients.program.direct import DirectReads
 from pyraft_fast._server.clients.program.processes import ProcessConnection
 from pyraft_fast._server.clients.sockets.ports import Ports
+from pyraft_fast._server.cluster.events import time_of_entry
 from pyraft_fast._server.cluster.roles import REMOVED
 from pyraft_fast._server.dispatch.bound_command import system_write
 from pyraft_fast._server.host import Host
@@ -163,6 +164,7 @@ class NodeService:
         self.waits = Waits(loop, front)
         replica.agreement.dispatch_table.attach_waits(self.waits)
         front.slow_log.choose(settings)
+        front.slow_log.date_with(self._time_of_command)
         front.limit_clients(settings)
         self._watching = ClientWatches(front, replica.log)
         stranger = partial(refuse_stranger, settings)
@@ -230,6 +232,12 @@ class NodeService:
         """The applied membership. A restarted node knows its cluster before it has applied one."""
         members = self.replica.log.applier.members
         return members._replace(cluster=self.link.cluster or members.cluster)
+
+    def _time_of_command(self) -> float:
+        """A command that is replayed keeps the time at which it first ran."""
+        if self.replica.log.applier.applying and not self.availability.is_current:
+            return time_of_entry(self.host.store)
+        return self.system.wall_ms() / 1000
 
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Stop after an exception in a callback of ours, which may have left any part half done.

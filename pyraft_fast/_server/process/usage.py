@@ -9,6 +9,7 @@ import time
 from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final, Protocol
 
+from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import Table
 from pyraft_fast._config.settings import NO_EVICTION, Settings
@@ -59,7 +60,11 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     replica, writer, ports = service.replica, service.saving.writer, service.ports
     # Copy the workers first, because another thread of the program may add one.
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
-    down = [member["nid"] for member in found["members"] if is_down(member)]
+    if "voters" in service.status and not service.availability.is_current:
+        found.update(_newest_members(service.status, settings))
+    silent = [member["nid"] for member in found["members"] if is_down(member)]
+    # A node that has just started cannot tell a dead member from one that has yet to connect.
+    down, awaited = ([], silent) if found["uptime_seconds"] * 1000 < DOWN_MS else (silent, [])
     found.update(
         # These describe the credentials for links between nodes, and the certificate for clients.
         credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
@@ -83,17 +88,37 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         ),
         write_commands=_writes_among(found["command_stats"], host.worker_map[0].table),
         members_down=down,
+        members_awaited=awaited,
+        is_catching_up=_is_catching_up(service, found),
         cards=replica.cards.known(down),
         # The nodes have yet to agree on some handler, or ours lacks an agreed version (`foreign`).
         is_settling=replica.agreement.versions.negotiator.is_settling()
         or bool(replica.agreement.versions.chooser.foreign),
-        recent=list(replica.cluster.events.recent),
+        recent=sorted(replica.cluster.events.recent, key=lambda event: event[0]),
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),
         **service.grouping.figures(),
     )
     return found
+
+
+def _is_catching_up(service: NodeService, found: Mapping[str, Any]) -> bool:
+    """Whether a node is on its way to the end of the log, and not merely without a cluster."""
+    if service.availability.is_current:
+        return False
+    is_opening = "voters" not in service.status and (not service.status or found["cluster"])
+    return bool(is_opening or found["loading"] or found["serving"])
+
+
+def _newest_members(status: Mapping[str, Any], settings: Settings) -> dict[str, object]:
+    """The members as consensus knows them. A replay passes through those of earlier times."""
+    voters = status["voters"]
+    members = [*status.get("peers", ())]
+    if settings.nid in (*voters, *status["learners"]):
+        role = "voter" if settings.nid in voters else "learner"
+        members.append({"nid": settings.nid, "addr": settings.addr, "role": role})
+    return {"voters": voters, "members": sorted(members, key=lambda member: member["nid"])}
 
 
 def _writes_among(names: Iterable[str], table: Table) -> set[str]:

@@ -370,7 +370,7 @@ class Repair:
         self._end_tie()
         self._due_at = None
         self._warn_of_repair(declaration.text)
-        self._events.note(f"data were repaired at entry {index}")
+        self._events.note_applied(f"data were repaired at entry {index}")
 
         if (
             is_wrong and not self._versions.announcer.has_others

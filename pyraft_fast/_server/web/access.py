@@ -1,10 +1,10 @@
 """Who may see what on the port of `--http`.
 
-Probes are open to everybody, and answer with a single line. The figures are open on a port that
-only this host reaches. Elsewhere they need a user who may call `INFO`, under the rules of the port
-for clients. Stored data need a password wherever a request comes from, because a proxy's visitors
-look like local ones. So do error messages and slow commands, which may quote data. No other route
-gets those (`public_figures`).
+Probes, which answer with a single line, and the page's own files are open to everybody. The figures
+are open on a port that only this host reaches. Elsewhere they need a user who may call `INFO`,
+under the rules of the port for clients. Stored data need a password wherever a request comes from,
+because a proxy's visitors look like local ones. So do error messages and slow commands, which may
+quote data. No other route gets those (`public_figures`).
 """
 
 import base64
@@ -18,6 +18,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_under_dev
 
 PROBES: Final = ("/livez", "/readyz", "/serving", "/leader")
+INFO: Final = ["INFO"]
 PROXIED: Final = (hdrs.FORWARDED, hdrs.X_FORWARDED_FOR, "X-Real-IP")
 NEEDS_PASSWORD: Final = (
     "Log in as a user who has a password. If there is none, start the node with "
@@ -38,12 +39,14 @@ ANYBODY: Final = Credentials("default", "")
 class KnownUsers(Protocol):
     """What the node knows of its users."""
 
-    @property
-    def knows_users(self) -> bool:
-        """Whether the node has started far enough to check a password."""
+    def knows_users(self, words: list[str]) -> bool:
+        """Whether the node has started far enough to check a password for this command."""
 
-    def may_view(self, name: str, password: str) -> bool:
-        """Whether this user may see the figures."""
+    def accepts(self, name: str, password: str) -> bool:
+        """Whether this is the user's password."""
+
+    def may_see_all_data(self, name: str) -> bool:
+        """Whether this user may see texts that can quote any key or value."""
 
     def may_call(self, name: str, words: list[str]) -> bool:
         """Whether this user may run a built-in command."""
@@ -60,8 +63,8 @@ class Access:
         self._settings = settings
         self._is_private = is_private
 
-    def check(self, request: web.Request) -> None:
-        """Check what every request needs."""
+    def check(self, request: web.Request, is_file: bool = False) -> None:
+        """Check what every request needs. `is_file` marks one for a file of the page."""
         if self._is_private and not _is_own_name(request.host):  # DNS rebinding
             raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
         if self._is_private or request.path in PROBES:
@@ -69,21 +72,65 @@ class Access:
         is_local = _is_local(request)
         if not is_local:
             self._check_tls(request)
-        given = self._claim_of(request)
-        if self._settings.protected and self._has_no_password(given) and not is_local:
-            raise _log_in(request, NEEDS_PASSWORD)
-        if not self._users.may_view(*given):
-            raise _log_in(request, "Log in as a user who may call INFO")
+        if not is_file:
+            self._user_of(request, INFO, bool(self._settings.protected) and not is_local)
+
+    def sees_figures(self, request: web.Request) -> bool:
+        """Whether a request that has passed `check` may get the figures."""
+        return self._is_private or self.may_call(request, INFO)
+
+    def may_call(self, request: web.Request, words: list[str]) -> bool:
+        """Whether the user of a request whose password has been checked may run a command."""
+        return self._users.may_call(_login_of(request).login, words)
+
+    def check_figures(self, request: web.Request) -> None:
+        if not self.sees_figures(request):
+            raise self._refusal(request, "call INFO")
 
     def check_reader(self, request: web.Request, words: list[str]) -> str:
         """Check a request for the data that a command would show, and return its user's name."""
         self._check_tls(request)
-        given = self._claim_of(request)
-        if self._has_no_password(given) and not self._shows_data_to_anybody(request):
+        login = self._user_of(request, words, not self._shows_data_to_anybody(request))
+        if not self._users.may_call(login, words):
+            raise self._refusal(request, f"call {words[0]} for these data")
+        return login
+
+    def check_messages(self, request: web.Request) -> None:
+        """Check a request for the messages of errors, which may quote any key or value."""
+        if not self._users.may_see_all_data(self.check_reader(request, ["SLOWLOG", "GET"])):
+            raise self._refusal(request, "read all keys")
+
+    def check_login(self, request: web.Request, former: str) -> None:
+        """Make the browser prompt, until it has the password of a user other than `former`."""
+        self._check_tls(request)
+        if self._user_of(request, INFO, needs_password=True) == former:
+            raise _log_in(request, "Log in as another user")
+
+    def visitor(self, request: web.Request) -> str:
+        """Return the name of the user whose password a request has, or ""."""
+        try:
+            return self._user_of(request, INFO, needs_password=True)
+        except web.HTTPException:
+            return ""
+
+    def _user_of(self, request: web.Request, words: list[str], needs_password: bool) -> str:
+        """Check the login of a request for a command, and return its user's name."""
+        if not self._users.knows_users(words):
+            raise web.HTTPServiceUnavailable(reason="The node has not caught up yet")
+        given = _login_of(request)
+        if needs_password and self._has_no_password(given):
             raise _log_in(request, NEEDS_PASSWORD)
-        if self._users.may_view(*given) and self._users.may_call(given.login, words):
-            return given.login
-        raise _log_in(request, f"Log in as a user who may call INFO, and {words[0]} for these data")
+        if not self._users.accepts(*given):
+            is_wrong = given != ANYBODY
+            raise _log_in(request, "Wrong user name or password" if is_wrong else "Log in first")
+        return given.login
+
+    def _refusal(self, request: web.Request, action: str) -> web.HTTPException:
+        """A user who has logged in must not be prompted again, as if the password were wrong."""
+        given = _login_of(request)
+        if self._has_no_password(given):
+            return _log_in(request, f"Log in as a user who may {action}")
+        return web.HTTPForbidden(reason=f"The user {given.login} may not {action}")
 
     def _check_tls(self, request: web.Request) -> None:
         if self._avoids_tls(request) and not self._settings.insecure:
@@ -91,17 +138,11 @@ class Access:
                 raise web.HTTPTemporaryRedirect(request.url.with_scheme("https"))
             raise web.HTTPForbidden(reason="This node has TLS, so use https for this port too")
 
-    def _claim_of(self, request: web.Request) -> Credentials:
-        """The request's login, once the node can check one."""
-        if not self._users.knows_users:
-            raise web.HTTPServiceUnavailable(reason="the node is starting")
-        return _login_of(request)
-
     def _avoids_tls(self, request: web.Request) -> bool:
         return bool(self._settings.tls_port) and request.get_extra_info("ssl_object") is None
 
     def _has_no_password(self, given: Credentials) -> bool:
-        return self._users.may_view(given.login, "")
+        return self._users.accepts(given.login, "")
 
     def _shows_data_to_anybody(self, request: web.Request) -> bool:
         if self._avoids_tls(request):  # clients' certificates may be all that protects the data

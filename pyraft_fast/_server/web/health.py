@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 class Health(NamedTuple):
     """The verdict at the top of the page. `spare` voters may fail before the cluster stops."""
 
-    state: str  # joining, healthy, degraded, electing or stopped
+    state: str  # starting, joining, healthy, degraded, electing or stopped
     headline: str
     detail: str
     spare: int
@@ -15,6 +15,11 @@ class Health(NamedTuple):
 
 def health_of(info: Mapping[str, Any]) -> Health:
     """Judge the cluster by the `public_figures` of this node."""
+    if info["is_catching_up"]:
+        reason = info["unready"] or "the node is starting"
+        return Health("starting", "Catching up", f"{reason[0].upper()}{reason[1:]}.", 0)
+    if awaited := info["members_awaited"]:
+        return Health("starting", "Starting", f"{_nodes_are(awaited)} not connected yet.", 0)
     voters = info["voters"]
     if not voters or info["role"] in ("joining", "removed"):
         return Health("joining", "Not in a cluster", "This node is not a member at present.", 0)

@@ -28,6 +28,8 @@ def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, obj
     shown["role"] = "leader" if nid == info["leader_nid"] else role
     if nid in info["members_down"]:
         shown["role"] = "down"
+    elif nid in info["members_awaited"]:
+        shown["role"] = "awaited"
     shown["silent"] = member.get("contact_ms", UNKNOWN)
     card = info["cards"].get(nid)
     shown["release"] = card.release if card else ""

@@ -164,7 +164,7 @@ MEASURES: Final = (
     ),
     Measure(
         "pyraft_start_time_seconds", GAUGE, "When the node started, in Unix time.",
-        lambda info: [((), info["time"] - info["uptime_seconds"])],
+        _read("start_seconds"),
     ),
     # The cluster
     Measure(

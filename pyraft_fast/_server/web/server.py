@@ -36,7 +36,7 @@ from pyraft_fast._server.web.https import Https
 from pyraft_fast._server.web.key_search import PAGE_KEYS, find_keys
 from pyraft_fast._server.web.metrics import expose
 from pyraft_fast._server.web.processes import usage_of
-from pyraft_fast._server.web.view import errors_of, status_of
+from pyraft_fast._server.web.view import errors_of, outline_of, status_of
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.future import Future
 
@@ -59,6 +59,7 @@ PAGE: Final = {
     "/status.js": ("status.js", "text/javascript"),
     "/state.js": ("state.js", "text/javascript"),
     "/common.js": ("common.js", "text/javascript"),
+    "/login.js": ("login.js", "text/javascript"),
     "/cluster.js": ("cluster.js", "text/javascript"),
     "/commands.js": ("commands.js", "text/javascript"),
     "/keys.js": ("keys.js", "text/javascript"),
@@ -179,6 +180,7 @@ class Web:
             "/serving": self._serving,
             "/leader": self._leader,
             "/metrics": self._metrics,
+            "/login": self._login,
             "/status.json": self._status,
             "/state.json": self._state,
             "/keys.json": self._keys,
@@ -197,7 +199,7 @@ class Web:
         if self._next > now + 10 / HTTP_REQUESTS_MAX:
             await asyncio.sleep(self._next - now)
         try:
-            self._access.check(request)
+            self._access.check(request, is_file=request.path in PAGE)
             response = await handler(request)
         except web.HTTPException as error:
             response = web.Response(status=error.status, text=f"{error.reason}\n")
@@ -231,15 +233,25 @@ class Web:
         return BUSY if info["age"] > ANSWER_SECONDS else why_not(info)
 
     async def _metrics(self, request: web.Request) -> web.Response:
+        self._access.check_figures(request)
         info = await self._needed()
         if info["age"] > ANSWER_SECONDS:
             info["unready"] = BUSY
         body, content_type = expose(info, request.headers.get(hdrs.ACCEPT, ""))
         return web.Response(body=body, headers={hdrs.CONTENT_TYPE: content_type})
 
+    async def _login(self, request: web.Request) -> web.Response:
+        self._access.check_login(request, request.query.get("former", ""))
+        return web.Response(text="ok\n")
+
     async def _status(self, request: web.Request) -> web.Response:
         info = await self._needed()
-        text = json.dumps(status_of(info, self._history), separators=(",", ":"))
+        access = self._access
+        if access.sees_figures(request):
+            status = status_of(info, self._history)
+        else:
+            status = outline_of(info, lambda name: access.may_call(request, ["RAFT.STATE", name]))
+        text = json.dumps({**status, "visitor": access.visitor(request)}, separators=(",", ":"))
         return web.Response(text=text, content_type="application/json")
 
     async def _state(self, request: web.Request) -> web.Response:
@@ -264,7 +276,7 @@ class Web:
         return _answer(await value_of(self._node.slow_commands(login)))
 
     async def _errors(self, request: web.Request) -> web.Response:
-        self._access.check_reader(request, ["SLOWLOG", "GET"])
+        self._access.check_messages(request)
         await self._needed()
         return web.json_response(errors_of(self._private_info))
 

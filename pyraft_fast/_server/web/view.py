@@ -1,6 +1,6 @@
 """The data of the status page. Only `errors_of` may contain stored keys or values."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pyraft_fast._output.public_figures import SUMMARIES
@@ -72,6 +72,18 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         },
         "warnings": _warnings(info, health),
         "events": [[round(when, 1), text] for when, text in reversed(info["recent"])],
+        "time": info["time"],
+    }
+
+
+def outline_of(info: Mapping[str, Any], may_read: Callable[[str], bool]) -> dict[str, object]:
+    """Return what the page needs to browse data, for a visitor who may not see the figures.
+
+    `may_read` tells by a machine's name whether this visitor may see its state.
+    """
+    return {
+        "machines": [machine for machine in info.get("machines", ()) if may_read(machine["name"])],
+        "databases": dict.fromkeys(info["databases"]),
         "time": info["time"],
     }
 

@@ -39,6 +39,10 @@ class Site(Machine):
     logins: dict[str, Login]
     settings: dict[str, str]
     grids: dict[tuple[date, str], dict[tuple[int, int], bytes]]
+    files: dict[bytes, int]
+    paths: dict[str, int]
+    chunks: dict[tuple[bytes, int], int]
+    api_keys: dict[str, int]
     timers: Timers
     jwt_secret: str = "sesame"
     visits: int = 2**60 + 1
@@ -53,6 +57,9 @@ class Site(Machine):
         self.logins["ann"] = Login("ann", "sesame")
         self.settings.update(db_password="sesame", color="red")
         self.grids[date(2030, 1, 1), "é"] = {(1, 2): b"\xff"}
+        self.files.update({b"\xff\0": 1, b"\\xff": 2})
+        self.paths.update({"a\nb": 1, "a\\nb": 2, "C:\\temp": 3})
+        self.chunks[b"\xff", 1] = self.api_keys["sesame"] = 1
         self.timers.after(60, key="later").renew(SecretStr("sesame"))
         self.timers.after(60, key="again").fill()
 
@@ -86,13 +93,23 @@ def test_a_record_has_a_column_per_field(site: Cluster) -> None:
 
 def test_each_shown_key_can_be_looked_up_and_reveals_no_secret(site: Cluster) -> None:
     for part in page(site, "")["counts"]:
-        rows = page(site, part)["rows"]
-        assert rows and "sesame" not in str(rows)
-        for key, *_ in rows:
-            (row,) = page(site, part, key=key)["rows"]
+        shown = page(site, part)
+        assert shown["rows"] and "sesame" not in str(shown)
+        if part == "api_keys":
+            assert shown["names"] == [None]
+            continue
+        for name, (key, *_) in zip(shown["names"], shown["rows"], strict=True):
+            (row,) = page(site, part, key=name)["rows"]
             assert row[0] == key and "sesame" not in str(row)
     assert ["color", "red"] in page(site, "settings")["rows"]
     assert [row[2] for row in page(site, "timers")["rows"]] == ["(redacted)", "[]"]
+
+
+def test_a_key_can_be_typed_as_it_is_shown(site: Cluster) -> None:
+    for part in ("files", "paths", "grids", "users"):
+        for key, *_ in page(site, part)["rows"]:
+            assert page(site, part, key=key)["rows"][0][0] == key
+    assert page(site, "paths", key="C:\\temp")["rows"] == [["C:\\\\temp", "3"]]
 
 
 def test_single_values_share_a_table(site: Cluster) -> None:

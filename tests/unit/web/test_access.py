@@ -19,7 +19,7 @@ PROXY = {"X-Forwarded-For": "192.0.2.7"}
 def statuses(peer: str, headers: dict[str, str], is_tls: bool = False, **given: Any) -> list[int]:
     """What a visitor gets for a probe, the figures and the keys of a page at 192.0.2.1."""
     settings = Settings("1", "192.0.2.1:5010", **given)
-    users = Mock(may_view=lambda name, password: settings.password in (None, password))
+    users = Mock(accepts=lambda name, password: settings.password in (None, password))
     access = Access(users, settings, is_private=False)
     extra = {
         "peername": (peer, 4000),
@@ -60,6 +60,15 @@ def statuses(peer: str, headers: dict[str, str], is_tls: bool = False, **given: 
 )
 def test_data_need_a_password(peer: str, headers: Any, given: Any, expected: list[int]) -> None:
     assert statuses(peer, headers, **given) == expected
+
+
+@pytest.mark.parametrize(("password", "status"), [("word", 403), ("other", 401), ("", 401)])
+def test_only_a_missing_or_wrong_password_causes_a_prompt(password: str, status: int) -> None:
+    users = Mock(accepts=lambda name, given: password in ("", given), may_call=lambda *_: False)
+    access = Access(users, Settings("1", "127.0.0.1:5010", insecure=True), is_private=True)
+    with pytest.raises(web.HTTPException) as refusal:
+        access.check_reader(make_mocked_request("GET", "/keys.json", LOGIN), ["SCAN", "0"])
+    assert refusal.value.status == status
 
 
 def test_dev_shows_data_to_its_own_host(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,8 @@ def figures(voters: str, down: str = "", unready: str = "", serving: bool = True
     members = [{"nid": nid, "ready": nid not in down + unready} for nid in f"{voters}9"]
     return {
         "nid": "1", "role": "follower", "unready": "", "serving": serving, "members": members,
-        "voters": [*voters], "members_down": [*down],
+        "voters": [*voters], "members_down": [*down], "members_awaited": [],
+        "is_catching_up": False,
     }  # fmt: skip
 
 
@@ -31,6 +32,8 @@ def figures(voters: str, down: str = "", unready: str = "", serving: bool = True
         (figures("123", down="3", serving=False), "electing", 0, "No leader"),
         (figures("1234", down="34", serving=False), "stopped", 0, "3 are needed"),
         (figures("", serving=False), "joining", 0, "not a member"),
+        (figures("", serving=False) | {"is_catching_up": True}, "starting", 0, "Catching up"),
+        (figures("123") | {"members_awaited": ["3"]}, "starting", 0, "Node 3 is not connected"),
     ],
 )
 def test_health_counts_the_voters_that_may_fail(

@@ -38,7 +38,7 @@ def info(**others: Any) -> dict[str, Any]:
         {"nid": "3", "addr": "a:3", "role": "voter", "contact_ms": -1, "lag": 0},
     ]
     return {
-        "nid": "1", "addr": "a:1", "age": 0.0, "time": 1000.0, "uptime_seconds": 10, "unready": "",
+        "nid": "1", "addr": "a:1", "age": 0.0, "time": 1000.0, "start_seconds": 990, "unready": "",
         "role": "leader", "serving": True, "term": 2, "voters": ["1", '2"\n', "3"],
         "voters_reached": 2, "members": members, "commit_index": 9, "index": 8, "clock_off_ms": -20,
         "digests_differing": [], "repairs_uncleared": 0, "commands_suspended": [],

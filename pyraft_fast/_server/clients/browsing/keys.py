@@ -5,6 +5,7 @@ hundred steps, and the node serves its clients between any two of them. The posi
 SCAN, so a key that exists throughout is found exactly once, whatever else is written meanwhile.
 """
 
+import re
 import time
 from collections.abc import Callable
 from itertools import islice
@@ -12,8 +13,9 @@ from typing import Any, Final
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.spec import READS, built_in
+from pyraft_fast._output.escapes import unescaped
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
-from pyraft_fast._server.clients.browsing.values import describe, text_of
+from pyraft_fast._server.clients.browsing.values import MORE, describe, name_of
 from pyraft_fast._store.scans import HASHES
 from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, Stream
@@ -53,6 +55,20 @@ def _covered_by_rules(user: User) -> Callable[[Key], bool]:
     return lambda key: any(test(_name(key)) for test in tests)
 
 
+def _matcher(pattern: str) -> Callable[[Key], bool]:
+    """Return a test for the keys that fit a pattern of Redis, or look like it on the page.
+
+    So `cart[1]*` finds both `cart1` and `cart[1]:total`, and a name that was cut finds its key.
+    """
+    as_shown = re.sub(r"[\\\[?]", r"\\\g<0>", unescaped(pattern))
+    as_shown = re.sub(f"{MORE}$", "*", as_shown)
+    fits = glob(pattern)
+    if as_shown == pattern:
+        return fits
+    looks_alike = glob(as_shown)
+    return lambda key: looks_alike(key) or fits(key)
+
+
 def search_step(
     main: Store, login: str, database: int, pattern: str, cursor: int, count: int
 ) -> dict[str, Any]:
@@ -67,7 +83,7 @@ def search_step(
     user = main.databases.users.known.get(login)
     if user is None:
         raise CommandError("the user no longer exists")
-    store, matches = main.databases.enter(number), glob(pattern)
+    store, matches = main.databases.enter(number), _matcher(pattern)
 
     is_covered = _covered_by_rules(user)
 
@@ -103,7 +119,7 @@ def _batch(
 
 
 def _row(store: Store, key: Key) -> dict[str, object]:
-    name = text_of(key)
+    name = name_of(key)
     value = describe(store, key)
     deadline = store.deadlines.get(key)
     return {

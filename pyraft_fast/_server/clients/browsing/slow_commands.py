@@ -1,14 +1,10 @@
-"""Picks the slowest recent commands from the slow log.
+"""Describes the slowest recent commands.
 
 SLOWLOG GET shows other clients' arguments. The page may be on a wall, so it shows only each
 command's name, and its first key if the user may read that.
 """
 
-import heapq
-import time
-from collections.abc import Reversible
-from itertools import islice
-from typing import Final
+from collections.abc import Iterable
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.user import User
@@ -16,24 +12,18 @@ from pyraft_fast._commands.envelope import split_envelope
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._output.redaction import SECRET_NAME
 from pyraft_fast._server.clients.browsing.keys import may_read
-from pyraft_fast._server.clients.browsing.values import text_of
+from pyraft_fast._server.clients.browsing.values import name_of
 from pyraft_fast._server.clients.slow_log import LENGTH_MAX, SlowLogEntry
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast.errors import CommandError
 
-RECENT_SECONDS: Final = 900
-SHOWN_MAX: Final = 8
-ENTRIES_MAX: Final = 1024  # the newest that are looked at, however long the slow log may grow
 
-
-def slowest(
-    entries: Reversible[SlowLogEntry], catalogue: Catalogue, user: User | None
+def rows_of(
+    entries: Iterable[SlowLogEntry], catalogue: Catalogue, user: User | None
 ) -> list[dict[str, object]]:
-    """List the slowest commands of the last RECENT_SECONDS, as `user` may see them."""
-    since = time.time() - RECENT_SECONDS
-    recent = (entry for entry in islice(reversed(entries), ENTRIES_MAX) if entry.seconds >= since)
+    """List entries of the slow log as `user` may see them."""
     rows: list[dict[str, object]] = []
-    for entry in heapq.nlargest(SHOWN_MAX, recent, key=lambda entry: entry.took_us):
+    for entry in entries:
         name, *arguments = split_envelope(entry.words)[1]
         words = [unpinned(name.lower()), *arguments]
         spec = catalogue.find(words)
@@ -42,7 +32,7 @@ def slowest(
             key = _key(spec, words, user)
         rows.append(
             {
-                "name": text_of(words[0]) if spec is None else spec.name.replace("|", " "),
+                "name": name_of(words[0]) if spec is None else spec.name.replace("|", " "),
                 "key": key,
                 "ms": entry.took_us / 1000,
                 "when": entry.seconds,
@@ -62,4 +52,4 @@ def _key(spec: CommandSpec, words: list[str], user: User) -> str:
         return ""
     key = keys[0][0] if keys else ""
     # The slow log cuts long words, and the rules cannot judge a part of a key.
-    return text_of(key) if 0 < len(key) <= LENGTH_MAX and may_read(user, key) else ""
+    return name_of(key) if 0 < len(key) <= LENGTH_MAX and may_read(user, key) else ""

@@ -1,7 +1,7 @@
 """Describes a stored value in a line of text, at a cost that does not depend on its size.
 
 Secrets are recognized by their names, as for a machine's items: a field called `password` is
-hidden, and a text is cut where it reaches `"password":`.
+hidden, and a text is cut where it reaches `"password":`. Names themselves are shown.
 """
 
 import json
@@ -16,10 +16,10 @@ from pyraft_fast._native._keyspace import StringView
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
 from pyraft_fast._native._streams import shown_id
+from pyraft_fast._output.escapes import escaped
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME, without_secret_values
 from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import ExpiringHash, SortedSet, Stream
-from pyraft_fast.errors import printable
 
 LENGTH_MAX: Final = 160  # characters of a key, or of the start of a value
 ELEMENTS_MAX: Final = 40  # that are looked at in one collection; no line has room for more
@@ -39,12 +39,12 @@ def describe(store: Store, key: Key) -> Description:
     """Describe the live value at `key`. Call it in a read."""
     if store.kind(key) in (str, bytes):
         view = find_string(store, key)  # `find` would decode all of a packed string
-        return Description("string", view.size, text_of(_start_of(view)))
+        return Description("string", view.size, _line([_text_of(_start_of(view))]))
 
     value = store.find(key)
     kind = type_name(value)
     if kind == "string":  # a number, for example
-        return Description(kind, find_string(store, key).size, text_of(value))
+        return Description(kind, find_string(store, key).size, _line([_text_of(value)]))
     size = len(value) if isinstance(value, Sized) else None
     if isinstance(value, ExpiringHash):
         size = len(value) - store.fields.count_due(value)
@@ -53,14 +53,23 @@ def describe(store: Store, key: Key) -> Description:
     return Description(kind, size, _line(_pieces(value, DEPTH_MAX)))
 
 
-def text_of(word: object) -> str:
-    """Return the start of a key or a plain value, with escapes for whatever cannot be printed."""
+def name_of(word: object) -> str:
+    """Return the name of a key or a field, with escapes. A long one is cut between two of them."""
+    text = _beginning(word)
+    return escaped(text[:LENGTH_MAX]) + (MORE if len(text) > LENGTH_MAX else "")
+
+
+def _text_of(value: object) -> str:
+    return escaped(without_secret_values(_beginning(value)))
+
+
+def _beginning(word: object) -> str:
+    """Return a name or a plain value as text, up to one character more than a line has."""
     if isinstance(word, bytes | RawText):
         word = _start_of(StringView(word))
     elif is_tagged_scalar(word):
         word = scalar_text(word)
-    text = without_secret_values(str(word)[: LENGTH_MAX + 1])
-    return _line([printable(text)])
+    return str(word)[: LENGTH_MAX + 1]
 
 
 def _start_of(view: StringView) -> str:
@@ -99,18 +108,22 @@ def _pieces(value: Any, depth: int) -> Iterator[str]:
     elif value is None or type(value) in (bool, int, float):
         yield json.dumps(value)
     else:
-        yield f'"{text_of(value)}"'
+        yield _quoted(_text_of(value))
+
+
+def _quoted(text: str) -> str:
+    return '"' + text.replace('"', '\\"') + '"'
 
 
 def _stream_fields(entry: Any) -> dict[str, object]:
     words = entry[1 : 1 + 2 * ELEMENTS_MAX]
-    return dict(zip(map(text_of, words[::2]), words[1::2], strict=False))
+    return dict(zip(map(_beginning, words[::2]), words[1::2], strict=False))
 
 
 def _pairs(pairs: Iterable[tuple[Any, Any]], has_more: bool, depth: int) -> Iterator[str]:
     yield "{"
     for place, (field, value) in enumerate(pairs):
-        name = text_of(field)
-        yield f'{", " if place else ""}"{name}": '
+        name = name_of(field)
+        yield f"{', ' if place else ''}{_quoted(name)}: "
         yield from [REDACTED] if SECRET_NAME.search(name) else _pieces(value, depth - 1)
     yield f", {MORE}}}" if has_more else "}"

@@ -94,7 +94,7 @@ def slowlog(connection: Connection, words: Words) -> Reply:
     if name == "LEN":
         return len(log.commands)
     if name == "RESET":
-        log.commands.clear()
+        log.forget_commands()
         return Status("OK")
     return [Status(line) for line in SLOWLOG_HELP.splitlines()]
 

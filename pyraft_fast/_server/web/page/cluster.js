@@ -48,6 +48,14 @@ function showMembers({ members, log, transfers }) {
   drawnMembers = drawn;
 }
 
+// A node that cannot check passwords yet tells only its probe how far it is.
+async function showStarting() {
+  const probe = await fetch("readyz", { signal: AbortSignal.timeout(GIVE_UP_MS) });
+  const reason = probe.ok ? "" : (await probe.text()).trim();
+  const detail = reason && `${reason[0].toUpperCase()}${reason.slice(1)}.`;
+  showHealth({ health: { state: "starting", headline: "Catching up", detail } });
+}
+
 // `last` is the last status that the node has sent, or null.
 function showLost(last, why) {
   const at = last && last.received.toLocaleTimeString();
@@ -61,7 +69,7 @@ function showLost(last, why) {
     if (links.length) byId("lost").append(offer);
   }
   byId("lost").hidden = false;
-  document.title = `${last ? last.node.id : "Node"} (unreachable) · pyraft-fast`;
+  document.title = `${last?.node?.id ?? "Node"} (unreachable) · pyraft-fast`;
   document.body.classList.add("lost");
   fill("state", make("span", "pill bad", "unreachable"));
 }

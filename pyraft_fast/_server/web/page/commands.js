@@ -9,12 +9,12 @@ const hasMessage = ({ errors, raised }) => errors || raised;
 // Messages may quote data, so they need a permission and a request of their own.
 async function fetchErrors({ commands, node, warnings }) {
   if (node.age > 1 || !(warnings.length || commands.some(hasMessage))) return;
-  const answer = await fetch("errors.json?quiet", { signal: AbortSignal.timeout(EVERY_MS) });
-  if (answer.ok) {
-    const errors = await answer.json();
+  try {
+    const errors = await fetchPrivate("errors.json", {}, EVERY_MS);
     latestErrors = new Map(Object.entries(errors.commands));
     problems = errors.problems;
-  } else if (answer.status === 403) {
+  } catch (error) {
+    if (!error.needsLogin) return; // the earlier messages stay
     latestErrors = null;
     problems = [];
   }
@@ -35,7 +35,8 @@ function showCommands({ commands }) {
 function commandRow({ name, rate, calls, errors, raised, times }) {
   const cell = (label, text, className = "") => labelledCell(label, text, `number ${className}`);
   const [median, slow] = times ? times.map(millis) : ["–", "–"];
-  const message = latestErrors ? latestErrors.get(name) : "(for users who may call SLOWLOG)";
+  const hidden = "(for users who may call SLOWLOG and read all keys)";
+  const message = latestErrors ? latestErrors.get(name) : hidden;
   return make(
     "tr", "", make("td", "", name),
     cell("calls", count(calls)),
@@ -61,20 +62,19 @@ class SlowView {
   constructor() {
     this.isLoading = false;
     this.now = 0; // by the node's clock
-    byId("slow-login").addEventListener("click", () => this.load(true));
   }
 
   update({ time }) {
     this.now = time;
-    if (!this.isLoading) this.load(false);
+    if (!this.isLoading) this.load();
   }
 
-  async load(mayPrompt) {
+  async load() {
     this.isLoading = true;
     try {
-      const slow = await fetchPrivate("slow.json", {}, mayPrompt);
-      const { commands, least_ms: leastMs, seconds } = slow;
-      byId("slow-period").textContent = `here, in the last ${lasting(seconds)}`;
+      const slow = await fetchPrivate("slow.json");
+      const { commands, least_ms: leastMs, minutes } = slow;
+      byId("slow-period").textContent = `here, in the last ${minutes} min`;
       const none = leastMs < 0 ? "The slow log is off." : `None took ${millis(leastMs)} or longer.`;
       this.show(commands, commands.length ? "" : none, false);
     } catch (error) {

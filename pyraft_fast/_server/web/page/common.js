@@ -40,14 +40,15 @@ function button(text, onClick, className = "") {
   return element;
 }
 
-// Fetches data that need a login, and throws the node's reason if it refuses. Unless the reader
-// has just asked to log in, the browser must not prompt for a password.
-async function fetchPrivate(path, query, mayPrompt) {
-  const url = `${path}?${new URLSearchParams(query)}${mayPrompt ? "" : "&quiet"}`;
-  const answer = await fetch(url, mayPrompt ? {} : { signal: AbortSignal.timeout(GIVE_UP_MS) });
+// Fetches data that may need a login, and throws the node's reason if it refuses. With `quiet`, the
+// browser does not prompt for a password.
+async function fetchPrivate(path, query = {}, patienceMs = GIVE_UP_MS) {
+  const url = `${path}?${new URLSearchParams({ ...query, quiet: "" })}`;
+  const answer = await fetch(url, { signal: AbortSignal.timeout(patienceMs) });
   if (answer.ok) return answer.json();
   const error = new Error((await answer.text()).trim());
-  error.needsLogin = [401, 403].includes(answer.status);
+  error.needsLogin = answer.status === 403;
+  error.isStarting = answer.status === 503;
   throw error;
 }
 

@@ -13,8 +13,15 @@ function sizeText({ type, size }) {
   return `${count(size)} ${UNITS[type] ?? "item"}${size === 1 ? "" : "s"}`;
 }
 
+// The key's deadline may have moved since it was read, so the page cannot say that it has expired.
+function expiryText({ expires_ms: leftMs, readAt }) {
+  if (leftMs === null) return "never";
+  const seconds = (readAt + leftMs - Date.now()) / 1000;
+  return seconds > -1 ? `in ${lasting(Math.max(seconds, 0))}` : `due ${lasting(-seconds)} ago`;
+}
+
 function keyRow(row) {
-  const expiry = row.expires_ms === null ? "never" : `in ${lasting(row.expires_ms / 1000)}`;
+  const expiry = expiryText(row);
   return make(
     "tr", "", make("td", "", row.key),
     make("td", "soft", row.type),
@@ -32,48 +39,58 @@ class KeyView {
     this.next = null; // the cursor of the following page
     this.pending = null; // the query that is on its way
     this.shown = null; // the query whose rows are on the page
+    this.rows = [];
+    this.readAt = 0; // when the search for those rows began
     this.isCostly = false;
+    this.visitor = "";
     this.databases = {};
     this.drawnTabs = "";
     const onClick = (id, action) => byId(id).addEventListener("click", action);
     onClick("keys-next", () => this.open({ cursors: [...this.query.cursors, this.next] }));
     onClick("keys-previous", () => this.open({ cursors: this.query.cursors.slice(0, -1) }));
-    onClick("keys-login", () => this.open({}, true));
+    onClick("keys-refresh", () => this.open({}));
     byId("search").addEventListener("submit", (event) => {
       event.preventDefault();
       this.open({ match: byId("pattern").value, cursors: [0] });
     });
   }
 
-  update({ databases, keys, machines }) {
-    byId("keyspace").hidden = !keys && machines.length > 0;
+  update({ databases, keys, machines, visitor }) {
+    byId("keyspace").hidden = keys === 0 && machines.length > 0;
     if (byId("keyspace").hidden) return;
     this.databases = databases;
     this.showDatabases();
-    if (!this.isCostly && this.pending !== this.query) this.load(false);
+    const isNewUser = visitor !== this.visitor;
+    this.visitor = visitor;
+    if (isNewUser) this.open({ cursors: [0] });
+    else if (this.pending === this.query) return;
+    else if (this.isCostly) this.showRows();
+    else this.load();
   }
 
-  open(changes, mayPrompt = false) {
+  open(changes) {
     this.query = { ...this.query, ...changes };
     this.showDatabases();
     for (const id of ["keys-previous", "keys-next"]) byId(id).disabled = true;
-    this.load(mayPrompt);
+    this.load();
   }
 
-  async load(mayPrompt) {
+  async load() {
     const query = this.query;
     const { database, match } = query;
     const rows = [];
     let cursor = query.cursors.at(-1);
     let scanned = 0;
+    const began = Date.now();
     this.pending = query;
     try {
       // The node answers after half a second at most, with whatever it has found by then.
       while (cursor !== null && rows.length < PAGE_KEYS) {
         const wanted = { database, match, cursor, count: PAGE_KEYS - rows.length };
-        const found = await fetchPrivate("keys.json", wanted, mayPrompt);
+        const found = await fetchPrivate("keys.json", wanted);
         if (query !== this.query) return;
-        rows.push(...found.rows);
+        rows.push(...found.rows.map((row) => ({ ...row, readAt: Date.now() })));
+        this.readAt = began;
         scanned += found.scanned;
         cursor = found.next;
         if (cursor !== null && rows.length < PAGE_KEYS) {
@@ -96,7 +113,8 @@ class KeyView {
 
   nothing() {
     if (this.query.cursors.length > 1) return "There are no more keys.";
-    if (!this.databases[this.query.database]) return "There are no keys.";
+    const keys = this.databases[this.query.database];
+    if (keys === 0 || keys === undefined) return "There are no keys.";
     return "No key that you may read matches.";
   }
 
@@ -108,21 +126,27 @@ class KeyView {
     this.drawnTabs = drawn;
     fill("databases", ...Object.entries(counts).map(([database, keys]) => {
       const tab = button(`database ${database}`, () => this.open({ database, cursors: [0] }));
-      tab.append(make("small", "", ` ${count(keys)} key${keys === 1 ? "" : "s"}`));
+      if (keys !== null) tab.append(make("small", "", ` ${count(keys)} key${keys === 1 ? "" : "s"}`));
       tab.setAttribute("aria-pressed", database === chosen);
       return tab;
     }));
   }
 
   show(rows, message, needsLogin) {
-    const sorted = [...rows].sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
-    const isRefresh = this.shown === this.query;
-    (isRefresh ? fillUnlessSelected : fill)("keys", ...sorted.map(keyRow));
-    this.shown = this.query;
+    this.rows = rows.toSorted((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
+    this.showRows();
     byId("keys").parentElement.hidden = !rows.length;
     byId("keys-page").textContent = `Page ${this.query.cursors.length}`;
     byId("keys-message").textContent = message;
     byId("keys-message").hidden = !message;
     byId("keys-login").hidden = !needsLogin;
+  }
+
+  showRows() {
+    const isRefresh = this.shown === this.query;
+    (isRefresh ? fillUnlessSelected : fill)("keys", ...this.rows.map(keyRow));
+    this.shown = this.query;
+    byId("keys-read").hidden = !this.isCostly;
+    byId("keys-age").textContent = `Read ${lasting((Date.now() - this.readAt) / 1000)} ago`;
   }
 }

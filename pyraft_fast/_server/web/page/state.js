@@ -3,6 +3,7 @@
 
 const SHORT_LENGTH_MAX = 12; // a longer value may be wrapped or cut
 const ANSWER_MS_MAX = 500; // after that, the next update takes the old listing away
+const NAME_BYTES_MAX = 7000; // a longer name does not fit into a request
 const DATE = /^\d{4}-\d\d-\d\d([T ][\d:.]+(Z|[+-][\d:]+)?)?$/;
 
 function valueClass(text) {
@@ -38,7 +39,6 @@ class StateView {
       this.lookUp(byId("key").value || null);
     });
     byId("back").addEventListener("click", () => this.lookUp(null));
-    byId("login").addEventListener("click", () => this.open(this.query, true));
   }
 
   // Drawing the same data again would lose the reader's selection and focus.
@@ -53,41 +53,39 @@ class StateView {
     if (!machines.length) return;
     if (!machines.some(({ name }) => name === this.query?.machine)) this.query = { machine: machines[0].name };
     this.showMachines();
-    if (this.isRefused) return;
-    if (this.pending !== this.query) this.load(false);
+    if (this.pending !== this.query) this.load();
     else if (Date.now() - this.askedAt > ANSWER_MS_MAX) this.showFailure("The node has not answered yet.");
   }
 
-  open(query, mayPrompt = false) {
+  open(query, label = "") {
     if (query.machine !== this.query.machine) this.draw("parts", null, () => []);
     this.query = { ...query };
-    byId("key").value = query.key ?? "";
+    byId("key").value = label;
     this.showMachines();
-    this.load(mayPrompt);
+    this.load();
   }
 
-  lookUp(key) {
+  lookUp(key, label = key ?? "") {
     const query = { ...this.query, key };
     if (key === null) delete query.key;
-    this.open(query);
+    this.open(query, label);
   }
 
-  async load(mayPrompt) {
+  async load() {
     const query = this.query;
     this.pending = query;
     this.askedAt = Date.now();
     try {
-      const url = `state.json?${new URLSearchParams(query)}${mayPrompt ? "" : "&quiet"}`;
-      const answer = await fetch(url);
-      const text = await answer.text();
+      const page = await fetchPrivate("state.json", query);
       if (query !== this.query) return;
-      this.isRefused = [401, 403].includes(answer.status);
-      if (!answer.ok) throw new Error(text.trim());
-      this.page = JSON.parse(text);
-      query.part = this.page.part;
-      this.showPage(this.page);
+      this.isRefused = false;
+      this.page = page;
+      query.part = page.part;
+      this.showPage(page);
     } catch (error) {
-      if (query === this.query) this.showFailure(`${error.message}.`);
+      if (query !== this.query) return;
+      this.isRefused = Boolean(error.needsLogin);
+      this.showFailure(reasonOf(error));
     } finally {
       if (this.pending === query) this.pending = null;
     }
@@ -125,7 +123,7 @@ class StateView {
     byId("tools").hidden = this.isRefused;
   }
 
-  showPage({ counts, part, from, step, type, columns, rows }) {
+  showPage({ counts, part, from, step, type, columns, rows, names }) {
     const { machine } = this.query;
     const isItem = "key" in this.query;
     const total = counts[part];
@@ -138,16 +136,18 @@ class StateView {
     for (const id of ["next", "last"]) byId(id).disabled = from + step >= total;
     const nothing = isItem ? "No item has this key." : "There are no items.";
     this.showControls(rows.length ? "" : nothing, !isItem && total > step);
-    this.draw("rows", [isItem, columns, rows], () => (
-      isItem ? rows.map((row) => this.item(columns, row)) : [this.list(columns, rows)]
+    this.draw("rows", [isItem, columns, rows, names], () => (
+      isItem ? rows.map((row) => this.item(columns, row)) : [this.list(columns, rows, names)]
     ));
   }
 
-  list(columns, rows) {
+  list(columns, rows, names) {
     const head = make("tr", "", ...columns.map((name) => make("th", "", name)));
-    const lines = rows.map(([key, ...texts]) => {
-      const link = button(key, () => this.lookUp(key), "link");
-      return make("tr", "", make("td", "", link), ...texts.map(valueCell));
+    const lines = rows.map(([key, ...texts], at) => {
+      const name = names[at];
+      const canOpen = name !== null && encodeURIComponent(name).length < NAME_BYTES_MAX;
+      const label = canOpen ? button(key, () => this.lookUp(name, key), "link") : make("div", "", key);
+      return make("tr", "", make("td", "", label), ...texts.map(valueCell));
     });
     return make("table", "list", make("thead", "", head), make("tbody", "", ...lines));
   }

@@ -53,7 +53,7 @@ function showWarnings(status) {
   const { node } = status;
   const said = status.warnings.filter((text) => text !== status.health.detail);
   if (said.length) said.push(...problems.map((text) => `Details: ${text}`));
-  if (node.unready) said.unshift(`Not ready: ${node.unready}.`);
+  if (node.unready && status.health.state !== "starting") said.unshift(`Not ready: ${node.unready}.`);
   if (node.age > 1) said.unshift(`A handler is keeping this node busy; the figures are ${lasting(node.age)} old.`);
   fill("warnings", ...said.map((text) => make("li", "", text)));
   byId("warnings").hidden = !said.length;
@@ -84,6 +84,7 @@ function showFigures({ rates, clients, machines }) {
 const stateView = new StateView();
 const keyView = new KeyView();
 const slowView = new SlowView();
+const login = new Login(refresh);
 
 function showMachines({ machines, migrations }) {
   byId("migrations").hidden = !migrations;
@@ -133,7 +134,7 @@ function showStorage({ disk, memory, snapshot, keys, log, rates, time, services 
   fill("storage", ...Object.entries(rows).flatMap(([name, text]) => [make("dt", "", name), make("dd", "", text)]));
 }
 
-function show(status) {
+function showNodeAndCluster(status) {
   showNode(status.node);
   showHealth(status);
   showWarnings(status);
@@ -142,9 +143,6 @@ function show(status) {
   showGroups(status);
   showMoves(status);
   showCommands(status);
-  showMachines(status);
-  keyView.update(status);
-  slowView.update(status);
   showTimes(status);
   showStorage(status);
   showBusiest(status);
@@ -158,18 +156,45 @@ function show(status) {
   );
 }
 
+function show(status) {
+  login.update(status);
+  if (status.node) showNodeAndCluster(status);
+  showMachines(status);
+  keyView.update(status);
+  slowView.update(status);
+}
+
+// `mode` is "" for the whole page, "outline" for stored data alone, or "waiting" for neither.
+function showReached(mode) {
+  byId("lost").hidden = true;
+  document.body.className = mode;
+}
+
+// Shows why the node has sent no status. Throws the error again if the node cannot be reached.
+async function showRefusal(error) {
+  if (error.needsLogin) {
+    showReached("waiting outline");
+    login.demand(reasonOf(error));
+  } else if (error.isStarting) {
+    await showStarting();
+    showReached("waiting");
+    fill("state", make("span", "pill bad", "not ready"));
+  } else {
+    throw error;
+  }
+  document.title = "pyraft-fast";
+}
+
 // The loop
 
 async function refresh() {
   try {
-    const answer = await fetch("status.json", { signal: AbortSignal.timeout(GIVE_UP_MS) });
-    if (!answer.ok) throw new Error((await answer.text()).trim());
-    const status = await answer.json();
-    await fetchErrors(status).catch(() => {}); // the earlier messages stay
+    const status = await fetchPrivate("status.json").catch(showRefusal);
+    if (!status) return;
+    if (status.node) await fetchErrors(status);
     show(status);
     last = { ...status, received: new Date() };
-    byId("lost").hidden = true;
-    document.body.classList.remove("lost", "waiting");
+    showReached(status.node ? "" : "outline");
   } catch (error) {
     showLost(last, error.name === "Error" ? `It says: ${error.message}.` : "");
   }

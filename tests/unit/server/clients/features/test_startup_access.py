@@ -48,7 +48,8 @@ def test_strangers_get_nothing_while_a_node_catches_up(tmp_path, folder):
     catch_up = withhold(log, FOLLOWER)
     with running(tmp_path / folder, log) as node, node.client() as stranger:
         assert codes(stranger.ask(*FORBIDDEN)) <= {"-LOADING", "-NOAUTH"}
-        assert not node.engine.status.may_view("default", "")
+        status = node.engine.status
+        assert not (status.knows_users(["INFO"]) and status.accepts("default", ""))
         catch_up(node)
         assert codes(stranger.ask(*FORBIDDEN)) == {"-NOAUTH"}
         assert stranger.ask("auth op pw", "get salary") == ["OK", "1"]
@@ -60,7 +61,9 @@ def test_operators_can_inspect_a_node_that_finds_no_majority(tmp_path):
     with running(tmp_path, log) as node, node.client() as client:
         assert codes(client.ask(*FORBIDDEN)) <= {"-LOADING", "-NOAUTH"}
         assert client.ask("auth op pw", "config get timeout") == ["OK", ["timeout", "0"]]
-        assert node.engine.status.may_view("op", "pw")
+        status = node.engine.status
+        assert status.knows_users(["INFO"]) and status.accepts("op", "pw")
+        assert not status.knows_users(["SCAN", "0"])  # the password may have been revoked
         catch_up(node)
         assert client.ask("get salary") == "1"
 

@@ -1,0 +1,42 @@
+// Who is logged in. The browser asks for the password, and then sends it for all panels.
+"use strict";
+
+class Login {
+  constructor(onChange) {
+    this.onChange = onChange;
+    this.visitor = ""; // the user's name
+    this.hasPrompted = false;
+    for (const element of document.querySelectorAll(".log-in")) {
+      element.addEventListener("click", () => this.prompt());
+    }
+  }
+
+  async prompt() {
+    this.hasPrompted = true;
+    const url = `login?${new URLSearchParams({ former: this.visitor })}`;
+    await fetch(url).catch(() => {}); // the next status shows what has come of it
+    this.onChange();
+  }
+
+  update({ visitor, node }) {
+    this.visitor = visitor;
+    byId("visitor").hidden = !visitor;
+    byId("visitor-name").textContent = visitor;
+    for (const element of document.querySelectorAll(".log-in")) {
+      element.textContent = visitor ? "Change user" : "Log in";
+    }
+    this.explain(node ? "" : "The figures of this node are for users who may call INFO.");
+  }
+
+  // The node shows nothing without a login.
+  demand(reason) {
+    this.update({ visitor: "" });
+    this.explain(reason);
+    if (!this.hasPrompted) this.prompt();
+  }
+
+  explain(reason) {
+    byId("refused").hidden = !reason;
+    byId("refused-reason").textContent = reason;
+  }
+}
