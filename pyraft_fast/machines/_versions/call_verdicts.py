@@ -32,9 +32,8 @@ def _old_commands(transition: Transition) -> dict[str, CommandSchema]:
     """The commands of the class in charge so far. Below level 12, only the program knows them."""
     if (history := transition.old_entry.history) is not None:
         return history.commands
-    return transition.lineage.releases.get(
-        transition.old_version, transition.release
-    ).current.commands
+    stored = transition.lineage.releases.get(transition.old_version, transition.release)
+    return stored.current.commands
 
 
 def compare_commands(transition: Transition) -> Iterator[Verdict]:
@@ -43,11 +42,10 @@ def compare_commands(transition: Transition) -> Iterator[Verdict]:
     for name in sorted(stored.keys() - methods.keys()):
         yield Verdict(f"{name}()", Fate.REMOVED)
     for name in methods:
-        yield (
-            _command(transition, name, stored[name])
-            if name in stored
-            else Verdict(f"{name}()", Fate.NEW)
-        )
+        if name in stored:
+            yield _command(transition, name, stored[name])
+        else:
+            yield Verdict(f"{name}()", Fate.NEW)
 
 
 def _command(transition: Transition, name: str, old: CommandSchema) -> Verdict:

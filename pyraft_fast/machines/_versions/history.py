@@ -16,7 +16,7 @@ from pyraft_fast.machines._versions.labels import Labels
 from pyraft_fast.machines._versions.schema import Schema, Type
 
 MIGRATIONS_MAX: Final = 32  # that a history keeps
-FORMER_SIGNATURES_MAX: Final = 8  # for each command
+FORMER_SCHEMAS_MAX: Final = 8  # for each command
 
 
 class ConverterStep(msgspec.Struct, frozen=True):

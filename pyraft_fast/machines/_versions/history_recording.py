@@ -4,8 +4,9 @@ from msgspec.structs import replace
 
 from pyraft_fast.machines._versions.carry_over import former_integers
 from pyraft_fast.machines._versions.catalog import CatalogEntry, checksum
+from pyraft_fast.machines._versions.command_schemas import argument_losses, count_losses
 from pyraft_fast.machines._versions.history import (
-    FORMER_SIGNATURES_MAX,
+    FORMER_SCHEMAS_MAX,
     MIGRATIONS_MAX,
     History,
     Steps,
@@ -65,12 +66,19 @@ def _former_types(release: Release, entry: CatalogEntry) -> dict[str, list[str]]
 
 
 def _former_commands(release: Release, old: History) -> dict[str, list[int]]:
-    """Add the schemas that a class replaces to those that its commands have had before."""
+    """Return the earlier schemas of each command whose arguments mean the same as the class's.
+
+    An internal write may go from euros to cents while no timer waits. Going back is then no less
+    of a change, so its list begins anew.
+    """
     former = {}
     for name, schema in release.current.commands.items():
         checksums = old.former_commands.get(name, [])
         if (before := old.commands.get(name, schema)) != schema:
-            checksums = [*dict.fromkeys([*checksums, checksum(before)])][-FORMER_SIGNATURES_MAX:]
+            losses = [*count_losses(name, before, schema)]
+            if checksum(schema) not in checksums:
+                losses += argument_losses(name, before, schema, release.shape.methods[name])
+            checksums = [] if losses else [*dict.fromkeys([*checksums, checksum(before)])]
         if checksums:
-            former[name] = checksums
+            former[name] = checksums[-FORMER_SCHEMAS_MAX:]
     return former

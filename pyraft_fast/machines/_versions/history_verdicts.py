@@ -153,9 +153,9 @@ def _step_back(transition: Transition, stored: Release, is_final: bool) -> Itera
     if base is None or base == version:
         return
     since = [steps for steps in transition.past if steps.version > base]
-    if not (since or transition.converters or transition.runs_migrate) and not _is_known(
-        transition
-    ):
+    # Neither the catalog nor the program may know the migration that led to the stored version.
+    is_known = since or stored.shape.kind.machine_earlier
+    if not (is_known or transition.converters or transition.runs_migrate):
         yield refused(
             "",
             f"this class inherits from version {base} of {transition.lineage.name}, but the data "
@@ -166,11 +166,10 @@ def _step_back(transition: Transition, stored: Release, is_final: bool) -> Itera
     converters = {name: one for steps in since for name, one in steps.converters.items()}
     # We cannot see what a `migrate` has changed. That of a step back may have undone any converter.
     migrating = [steps.version for steps in since if steps.migrate is not None]
-    classes = {at: one.shape.kind for at, one in transition.lineage.releases.items()}
-    if base in classes and any(
-        not issubclass(classes.get(at, classes[base]), classes[base]) for at in migrating
-    ):
-        converters |= transition.lineage.releases[base].steps.converters
+    releases = transition.lineage.releases
+    classes = [releases[at].shape.kind for at in migrating if at in releases]
+    if base in releases and not all(issubclass(cls, releases[base].shape.kind) for cls in classes):
+        converters |= releases[base].steps.converters
 
     for field in sorted(converters):
         if not _is_converted(transition, field, is_final):
@@ -180,7 +179,7 @@ def _step_back(transition: Transition, stored: Release, is_final: bool) -> Itera
             yield refused(
                 field,
                 f"version {version} has converted {field} since the class that this one inherits "
-                f"from, whose converter does not run again; give this class its own "
+                "from, whose converter does not run again; give this class its own "
                 f"@converts({line})",
             )
     if migrating and not transition.runs_migrate:
@@ -190,11 +189,6 @@ def _step_back(transition: Transition, stored: Release, is_final: bool) -> Itera
             "inherits. Give this class a `migrate` that changes them back, or an empty one if they "
             "need no change. To repeat an inherited one, call `super().migrate(version)` there",
         )
-
-
-def _is_known(transition: Transition) -> bool:
-    """Whether the program still has the migration that led to the stored version."""
-    return bool(transition.lineage.releases[transition.old_version].shape.kind.machine_earlier)
 
 
 def _inherited_version(transition: Transition, stored: Release) -> int | None:

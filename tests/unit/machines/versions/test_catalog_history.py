@@ -254,6 +254,29 @@ def test_an_internal_write_may_change_once_its_timers_have_run():
         Bench(after, before=before).migrate()
 
 
+@pytest.mark.parametrize(
+    "history",
+    [["euros: float", "cents: int"], ["a: int, tip: int = 0", "a: int", "a: int, fee: int = 0"]],
+)
+def test_a_rollback_does_not_misread_the_timers_of_a_changed_write(history):
+    bench = None
+    for parameters in history:
+        bench = Bench(till(parameters, internal=True), before=bench).migrate()
+    bench(lambda m: m.timers.after(5).pay(*[2000] * (len(history) - 1)))
+    with pytest.raises(CommandError, match="in place of"):
+        Bench(till(history[0], internal=True), before=bench).migrate()
+
+
+def test_the_running_release_of_an_old_catalog_keeps_timers_that_have_lost_their_write():
+    before = Bench(till("a: int"), level=11).migrate()
+    before(lambda m: m.timers.after(5).pay(1))
+    running = machine({"timers": Timers})
+    bench = Bench(running, before=Bench(running, before=before, level=11).migrate()).migrate()
+    assert not bench.migrate().lineage.conflict
+    (warning,) = bench.versions.orphaned_timers().values()
+    assert "has 1 waiting for 'pay', which is no write of this program" in warning
+
+
 def test_a_declared_rename_serves_timers_and_can_be_tidied_and_rolled_back():
     bench = Bench(till("id: str")).migrate()
     bench(lambda m: m.timers.after(5).pay("a"))
