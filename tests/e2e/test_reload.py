@@ -275,7 +275,7 @@ def test_a_key_accepts_a_fix_that_changes_answered_calls(tmp_path: Path, nodes: 
             assert dev.call("mget", "saved", "home", "hang", node=node) == ["1", "2000", "1000"]
 
 
-def test_an_edit_that_outcomes_cannot_show_needs_consent(tmp_path: Path) -> None:
+def test_an_edit_that_changes_a_large_list_needs_consent(tmp_path: Path) -> None:
     in_place = "node.data.setdefault(page, [0] * 1000)[501] += 1"
     with Session(tmp_path, "--nodes 1 orders.py") as dev:
         dev.expect(READY)
@@ -288,7 +288,7 @@ def test_an_edit_that_outcomes_cannot_show_needs_consent(tmp_path: Path) -> None
         dev.type("k")
         dev.expect("Killed")
         dev.edit("+= 1", "+= 10")
-        dev.expect("too large to compare")
+        dev.expect("has another outcome")
         dev.type("a")
         dev.expect(READY)
         assert dev.call("visit", "home") == 21
