@@ -76,6 +76,9 @@ class Drawing:
         rng, fields = self._rng, [*self._indexes[self._index].values()][self._equal :]
         fields = [*takewhile(lambda kind: kind.form != "address", fields)]  # those have no ranges
         parts = [value(rng, kind, is_key=True) for kind in fields[: rng.randint(0, len(fields))]]
+        parts = [
+            re.sub(r"PurePosixPath\(('.*')\)", r"\1", part) for part in parts
+        ]  # sorted as text
         if len(parts) > 1 and rng.random() < 0.1:
             parts[-1] = "None"
         return f"({', '.join(parts)})" if len(parts) > 1 else "".join(parts) or "None"

@@ -106,9 +106,9 @@ def outcome(function: Callable[[], Any]) -> Any:
     except (Undo, Duplicate) as error:
         return "Undo" if isinstance(error, Undo) else "Duplicate"
     except CommandError as error:
-        if "the same dict" not in str(error):
+        if not any(words in str(error) for words in ("the same dict", "deadline")):
             raise
-        return "the same dict"
+        return "refused"  # a write may make both mistakes
 
 
 def over_the_wire(answer: Any, protocol: int) -> Any:
