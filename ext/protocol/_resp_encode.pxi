@@ -184,12 +184,6 @@ cdef int put_int(Out* out, object number) except -1:
     return put_bulk(out, PyBytes_AS_STRING(digits), PyBytes_GET_SIZE(digits))
 
 
-cdef int put_boolean(Out* out, bint is_true) except -1:
-    if out.proto >= 3:
-        return put_line(out, 35, b"t" if is_true else b"f")  # '#'
-    return put_head(out, 58, is_true)  # ':'
-
-
 @cython.binding(True)
 def float_digits(double number, /):
     """Format a float for clients: 3, 0.1, 1734780000000000000, 1e+20, 1e-7, inf, nan."""
@@ -286,8 +280,8 @@ cdef int put_value(Out* out, object value, int depth) except -1:
     if value is None:
         return put_raw(out, b"_\r\n", 3) if out.proto >= 3 else put_raw(out, b"$-1\r\n", 5)
     if kind is bool:
-        if depth and entry_allows(INNER_BOOLEANS):
-            return put_boolean(out, value)
+        if depth and out.proto >= 3 and entry_allows(INNER_BOOLEANS):
+            return put_line(out, 35, b"t" if value else b"f")  # '#'
         return put_raw(out, b"+OK\r\n", 5) if value else put_raw(out, b":0\r\n", 4)
     if kind is bytes:
         return put_bulk(out, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
@@ -340,8 +334,8 @@ cdef int put_other(Out* out, object value, int depth) except -1:
     if isinstance(value, (bytes, bytearray, memoryview)):
         data = bytes(value)
         return put_bulk(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
-    if isinstance(value, Boolean):
-        return put_boolean(out, value)
+    if isinstance(value, Boolean) and out.proto >= 3:
+        return put_line(out, 35, b"t" if value else b"f")  # '#'
     if isinstance(value, int):
         return put_int(out, value)
     if isinstance(value, float):

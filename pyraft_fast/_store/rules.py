@@ -195,4 +195,4 @@ CATALOG_HISTORY: Final = 12  # the catalog has the migrations that have run, and
 # a dict as a table however it is spelled. A write fails if a value would lose something.
 EXACT_TYPES: Final = 12
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string
-INNER_BOOLEANS: Final = 12  # True inside a list or dict is encoded as a boolean, and not as OK
+INNER_BOOLEANS: Final = 12  # in RESP3, True inside a list or dict is a boolean, and not OK

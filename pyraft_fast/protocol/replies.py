@@ -70,7 +70,7 @@ class BigNumber(str):
 
 
 class Boolean(int):
-    """`#t` or `#f` in RESP3, 1 or 0 in RESP2. An answer of just True is sent as `+OK`."""
+    """`#t` or `#f` in RESP3, 1 or 0 in RESP2. In RESP2, a plain True is sent as `+OK`."""
 
     __slots__ = ()
 

@@ -63,8 +63,8 @@ def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     and end with `*args`. Clients send an enum's value, and 1, 0, `true` or `false` for a `bool`.
 
     It should return plain data. A `Decimal`, date or `UUID` reaches clients as text, and other web
-    workers get it that way too. `True` and `False` are sent as OK and 0. Inside a list or dict,
-    or wrapped in `with_booleans`, they are booleans.
+    workers get it that way too. `True` and `False` are sent as OK and 0. In RESP3, those inside
+    a list or dict are booleans. `with_booleans` makes them booleans everywhere.
     """
     mark(function, kind=WRITE, is_typed=True)
     return function

@@ -375,8 +375,8 @@ def _encode(value: Any, way: Way, depth: int) -> bytes:
         text = f"ERR {str(value) or type(value).__name__}"
         text = value.wire() if isinstance(value, RaftException) else text
         return _line("-", text.replace("\r", " ").replace("\n", " "))
-    if isinstance(value, bool) and depth:
-        return _line("#", "t" if value else "f") if way.v3 else _line(":", str(int(value)))
+    if isinstance(value, bool) and depth and way.v3:
+        return _line("#", "t" if value else "f")
     if isinstance(value, bool):
         return b"+OK\r\n" if value else b":0\r\n"
     if isinstance(value, int):

@@ -191,7 +191,7 @@ def shown(case: object) -> str:
 def test_every_type_has_its_form(of: Any, value: Any, two: bytes, three: bytes) -> None:
     assert of(value, 2) == two
     assert of(value, 3) == three
-    assert of([value], 2) == b"*1\r\n" + (b":1\r\n" if value is True else two)
+    assert of([value], 2) == b"*1\r\n" + two
 
 
 @pytest.mark.parametrize(("value", "two", "three"), CASES, ids=shown)

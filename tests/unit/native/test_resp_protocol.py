@@ -43,7 +43,7 @@ def test_the_old_module_path_leads_here() -> None:
 
 def test_encoding_gives_bytes() -> None:
     assert resp_encoding("a value with an é") == b"$18\r\na value with an \xc3\xa9\r\n"
-    assert resp_encoding([1, None, True]) == b"*3\r\n:1\r\n$-1\r\n:1\r\n"
+    assert resp_encoding([1, None, True]) == b"*3\r\n:1\r\n$-1\r\n+OK\r\n"
     assert resp_encoding(CommandError("no")) == b"-ERR no\r\n"
 
 

@@ -39,11 +39,11 @@ def test_true_is_ok_alone_and_a_boolean_inside_an_answer(decorate):
         assert repr((answer["active"], answer["flags"][-2:])) == "(True, [True, False])"
 
 
-@pytest.mark.parametrize(("level", "encoded"), [(11, b"+OK\r\n"), (12, b":1\r\n")])
+@pytest.mark.parametrize(("level", "encoded"), [(11, b"+OK\r\n"), (12, b"#t\r\n")])
 def test_a_script_of_an_old_entry_sees_an_inner_true_as_it_did(level, encoded):
     begin_entry(level)
     try:
-        assert encode([True]) == b"*1\r\n" + encoded
+        assert encode([True], 3) == b"*1\r\n" + encoded
     finally:
         end_entry()
 
