@@ -244,7 +244,7 @@ class ScriptedNode:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={},
-            waits=SimpleNamespace(waiters={}),
+            waits=SimpleNamespace(waiters={}, awaited={}),
             find=self.find,
             logged={},
             noted={},

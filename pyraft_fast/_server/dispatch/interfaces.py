@@ -19,6 +19,10 @@ class BlockedClients(Protocol):
     def waiters(self) -> Sized:
         """The commands that are blocked now."""
 
+    @property
+    def awaited(self) -> KeysByDatabase:
+        """A live view of the keys that they wait for."""
+
     def begin(self, command: BoundCommand, words: Words, target: int) -> Future:
         """Try a command until it finds something or times out. The future gets its reply."""
 

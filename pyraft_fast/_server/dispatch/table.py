@@ -286,7 +286,7 @@ class DispatchTable:
         if spec.logged:
             self._add_write_checks(command, spec, target)
         if spec.is_blocking:
-            return self._waiting(command, spec.waits_if)
+            return self.waiting(command, spec.waits_if)
         return wrap_once(self, command, self._host.store) if spec.function is do_once else command
 
     def _add_write_checks(self, command: BoundCommand, spec: CommandSpec, target: int) -> None:
@@ -447,7 +447,7 @@ class DispatchTable:
         self._count(command, spec.name)
         return command
 
-    def _waiting(self, whole: BoundCommand, waits_if: Callable[[Any], bool] | None) -> BoundCommand:
+    def waiting(self, whole: BoundCommand, waits_if: Callable[[Any], bool] | None) -> BoundCommand:
         """A command that blocks its connection, and runs `whole` until that finds something."""
         command = BoundCommand(
             whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures

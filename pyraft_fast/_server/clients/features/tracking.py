@@ -51,11 +51,14 @@ class DeferredMessage(Requester):
         self._is_last = False
 
     def proceed(self) -> None:
-        if self._is_last:
-            self._connection.receive(self._message)
-        else:  # the transaction may have lined up after this message
+        connection = self._connection
+        if not self._is_last:  # the transaction may have lined up after this message
             self._is_last = True
-            self.wake(self._connection.front.proposer.senders_to_flush)
+            self.wake(connection.front.proposer.senders_to_flush)
+        elif connection.state.parked is not None:  # its answer comes in a callback of the loop
+            connection.front.loop.call_soon(connection.receive, self._message)
+        else:
+            connection.receive(self._message)
 
 
 class TrackedClient:
@@ -90,9 +93,13 @@ class TrackedClient:
         As in Redis, keys are recorded by name alone, so a change in any database invalidates them.
         """
         command = self.dispatch_table.find(name, target)
-        if command is None or not command.read or not self._tracks_next():
+        if command is None or not command.whole.read or not self._tracks_next():
             return command
-        return self._with_tracking(command)
+        if command.read:
+            return self._with_tracking(command)
+        if command.whole.is_machine:  # it has no keys
+            return command
+        return self.dispatch_table.waiting(self._with_tracking(command.whole), command.waits_if)
 
     def _tracks_next(self) -> bool:
         """CLIENT CACHING inverts the default: OPTIN tracks only after it, OPTOUT only without."""

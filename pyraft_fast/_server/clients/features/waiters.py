@@ -237,6 +237,11 @@ class Waits:
         self.posted.append(None)
         self.loop.call_soon_threadsafe(run)
 
+    @property
+    def awaited(self) -> Keys:
+        """A live view of the keys that have waiters."""
+        return self._queues
+
     def count_parked(self) -> int:
         """Count the waiters whose first attempt has found nothing. Any thread may ask."""
         return sum(waiter.wait is not None for waiter in list(self.waiters))

@@ -27,7 +27,7 @@ cdef class Dispatcher:
     cdef double _throttled_at
     cdef Py_ssize_t _unanswered_bytes, _exec_answer, _handler_answer
     cdef object _waits
-    cdef dict _waiters
+    cdef dict _waiters, _awaited
     cdef list _fills
     cdef bint _is_pumping
     cdef ReadGroup _group
@@ -49,6 +49,7 @@ cdef class Dispatcher:
     cdef _offer(self, words)
     @cython.locals(client=Connection, inner=BoundCommand)
     cdef _start_in_order(self, BoundCommand command, words)
+    cdef bint _may_fill(self, BoundCommand command, words) except -1
     @cython.locals(client=Connection, reader=Reader)
     cdef _start(self, BoundCommand command, words)
     @cython.locals(client=Connection)

@@ -50,6 +50,7 @@ class Dispatcher:
         self._handler_answer = 0  # the same for the latest handler or script that may write
         self._waits = self._front.dispatch_table.waits
         self._waiters = self._waits.waiters
+        self._awaited = self._waits.awaited
         self._fills: list[Fill] = []  # of the latest write or transaction
 
         # These last for one call of `pump`.
@@ -323,9 +324,19 @@ class Dispatcher:
             self._handler_answer = client.answered + client.waiting + 1
 
         wait = self._start(command, words)
-        if wait is NOTHING and self._waiters and (inner.runs_program or inner.name in FILLS):
+        if wait is NOTHING and self._waiters and self._may_fill(inner, inner_words):
             self._fills += self._waits.fills_of(inner, inner_words)
         return wait
+
+    def _may_fill(self, command: BoundCommand, words: Words) -> bool:
+        """Rule out most writes, without the cost of interpreted code."""
+        if command.runs_program or command.name not in FILLS:
+            return command.runs_program
+        key = words[FILLS[command.name][0]]
+        for keys in self._awaited.values():  # noqa: SIM110 - a cdef method cannot have a generator
+            if key in keys:
+                return True
+        return False
 
     def _serve_blocked_clients(self) -> None:
         """Let the clients that the latest write may serve go ahead of the next command."""

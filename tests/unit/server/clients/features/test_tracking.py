@@ -297,3 +297,15 @@ def test_a_script_that_changes_what_it_has_read_answers_first(
         client.ask("HELLO 3", "CLIENT TRACKING ON")
         assert "invalidate" not in str(client.ask(*lines))
         assert client.reply() == ["invalidate", ["a"]]
+
+
+@pytest.mark.parametrize("option", ["", "BLOCK 0"])
+def test_a_read_that_may_block_is_tracked(tmp_path: Path, option: str) -> None:
+    with (
+        running(tmp_path) as node,
+        node.client() as other,
+        Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON", "XADD s 1-1 f v") as client,
+    ):
+        assert client.ask(f"XREAD {option} STREAMS s 0") == ["s", [["1-1", ["f", "v"]]]]
+        other.ask("XADD s 2-1 f v")
+        assert client.take() == [["invalidate", ["s"]]]
