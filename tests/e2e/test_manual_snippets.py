@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -63,7 +63,7 @@ def node(tmp_path: Path) -> Iterator[RaftNode]:
 
 
 def test_fields_begin_empty_or_with_their_default() -> None:
-    class Shop(define("machines.md", "banner", Counter=Counter, Order=str)["Shop"]):
+    class Shop(define("machines.md", "banner", Counter=Counter, Final=Final, Order=str)["Shop"]):
         @write
         def view(self) -> tuple[int, int, str]:
             self.views["home"] += 1

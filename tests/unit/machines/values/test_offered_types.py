@@ -89,7 +89,7 @@ def _around(inner: Nest, name: str, spelling: str) -> Nest:
     if name == "generic model":
         try:
             offered.Event[get_args(hint)]
-        except pydantic.PydanticSchemaGenerationError:  # no program can have this model
+        except pydantic.PydanticSchemaGenerationError, TypeError:  # pydantic cannot build it
             return _around(inner, "Generic", spelling)
     return Nest(
         hint,
@@ -108,6 +108,15 @@ def machine_of(seed: int, hint: Any) -> Any:
     return new_class("M", (generic[hint],), {"name": "m"})
 
 
+def bench_of(seed: int, hint: Any) -> Bench:
+    """Run that machine. If its field would be a table with unfit keys, it is made optional."""
+    try:
+        return Bench(machine_of(seed, hint))
+    except ConfigError as error:
+        assert "can be a value, but not a key" in str(error)
+        return Bench(machine_of(seed, hint | None))
+
+
 def cell_class(name: str = "count", **options: bool) -> Any:
     return make_dataclass("Cell", [(name, int, 0)], **options)
 
@@ -118,7 +127,7 @@ def test_a_value_comes_back_equal(seed: int) -> None:
     leaf, item = LEAVES[name]
     drawn = nest(seed, leaf, is_hashable=not isinstance(item, bytearray | list | dict))
     value = drawn.put(item)
-    run = Bench(machine_of(seed, drawn.hint))
+    run = bench_of(seed, drawn.hint)
     run(lambda m: (m.t.update(a=drawn.put(item)), setattr(m, "one", drawn.put(item))))
 
     def check(back: Any) -> None:
@@ -137,7 +146,7 @@ def test_a_value_comes_back_equal(seed: int) -> None:
 def test_a_change_in_place_is_stored(seed: int) -> None:
     cell = cell_class()
     drawn = nest(seed, cell, is_hashable=False)
-    run = Bench(machine_of(seed, drawn.hint))
+    run = bench_of(seed, drawn.hint)
     run(lambda m: (m.t.update(a=drawn.put(cell())), setattr(m, "one", drawn.put(cell()))))
 
     def count(value: Any) -> None:
