@@ -19,15 +19,15 @@ class OldFiles:
     def __init__(self, disk: Disk, sync_folder: Callable[[], None]) -> None:
         self._disk = disk
         self._sync_folder = sync_folder
-        self._paths: deque[tuple[str, Contents | None]] = deque()
+        self._paths: deque[tuple[str, Contents]] = deque()
         self._history: HistoryFiles | None = None
         self._deleting = threading.Lock()
 
     def retire_into(self, history: HistoryFiles) -> None:
-        """From now on, move the files whose contents are known into `history`."""
+        """From now on, move the files into `history`."""
         self._history = history
 
-    def add(self, path: str, contents: Contents | None) -> None:
+    def add(self, path: str, contents: Contents) -> None:
         """Queue a file, which must be newer than those already queued."""
         self._paths.append((path, contents))
 
@@ -42,7 +42,7 @@ class OldFiles:
             while self._paths:
                 path, contents = self._paths[0]
                 try:
-                    if self._history is None or contents is None:
+                    if self._history is None:
                         self._disk.unlink(path)
                     else:
                         self._history.retire(path, contents)

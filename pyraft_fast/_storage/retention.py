@@ -12,11 +12,15 @@ takes its place. The snapshots after the base get only the space that is left, s
 of them never shortens the history. They are worth keeping, because each is a future base, and a
 replay cannot get past a repair or a change of handlers.
 
+A member that was sent a snapshot in place of entries has a gap in its log. What it had before the
+gap stays, since all other members may have gaps of their own. So does the snapshot after the gap.
+
 If there was no room for any of them, a base may have no successor of the right age. It goes all
 the same once it has been retired for twice the duration, because it holds deleted data.
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import HISTORY_BYTES, HISTORY_SEGMENTS_MAX, HISTORY_SNAPSHOTS_MAX
@@ -48,7 +52,7 @@ class Inventory(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """The files that stay, their size, and the oldest state from which the log then leads on."""
+    """The files that stay, their size, and the oldest state that a restore then reaches."""
 
     kept: list[RetiredFile]
     size_bytes: int
@@ -68,7 +72,7 @@ def cap_bytes(found: Inventory) -> int:
 def plan(found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: int) -> Plan:
     """Choose the files that reach back `duration_seconds`, or as far as `room_bytes` allow."""
     room_bytes = min(room_bytes, cap_bytes(found))
-    log = _unbroken_log(found)
+    log = _retired_log(found)
     bases = _bases(found, log[0].contents.first if log else found.first)
     aged = [at for at, base in enumerate(bases) if base.seconds <= now_seconds - duration_seconds]
     overdue_seconds = now_seconds - OVERDUE_FACTOR * duration_seconds
@@ -78,15 +82,17 @@ def plan(found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: 
     for at in range(max(aged, default=0), len(bases)):
         base = bases[at]
         segments = [file for file in log if file.contents.last > base.last]
-        needed = segments if base.file is None else [base.file, *segments]
-        if len(segments) > HISTORY_SEGMENTS_MAX or any(
-            file.retired_seconds <= overdue_seconds for file in needed
-        ):
+        resumed = _after_gaps(bases[at:], segments, found.first)
+        needed = [*([base.file] if base.file else []), *resumed, *segments]
+        count_left = HISTORY_SNAPSHOTS_MAX - len(resumed)
+        is_overdue = any(file.retired_seconds <= overdue_seconds for file in needed)
+        if len(segments) > HISTORY_SEGMENTS_MAX or count_left < 0 or is_overdue:
             continue
         needed = needed + [file for file in outcomes if file.contents.last > base.last]
         left_bytes = room_bytes - _size(found, needed)
         if left_bytes >= 0:
-            kept = needed + _thinned(found, bases[at:], left_bytes)
+            others = [one for one in bases[at:] if one.file not in resumed]
+            kept = needed + _thinned(found, others, left_bytes, count_left)
             break
 
     first = min([found.first, *(f.contents.first for f in kept if f.contents.kind == SEGMENT)])
@@ -94,18 +100,31 @@ def plan(found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: 
     return Plan(kept, _size(found, kept), next(usable, None))
 
 
-def _unbroken_log(found: Inventory) -> list[RetiredFile]:
-    """The retired segments that lead to the log in use without a gap, oldest first.
+def _retired_log(found: Inventory) -> list[RetiredFile]:
+    """The retired segments that directly precede the log in use, oldest first.
 
-    There is a gap if the node was sent a snapshot in place of entries, or ran an older release.
+    One is missing if the history was closed, or if the node ran an older release.
     """
     by_sequence = {f.contents.number: f for f in found.retired if f.contents.kind == SEGMENT}
     log: list[RetiredFile] = []
-    first, sequence = found.first, found.sequence
-    while (file := by_sequence.get(sequence - 1)) and file.contents.last + 1 == first:
+    while file := by_sequence.get(found.sequence - 1 - len(log)):
         log.append(file)
-        first, sequence = file.contents.first, sequence - 1
     return log[::-1]
+
+
+def _after_gaps(bases: list[Base], segments: list[RetiredFile], first: int) -> list[RetiredFile]:
+    """The retired snapshots with which a restore goes on after the gaps that follow `bases[0]`.
+
+    The log in use begins at entry `first`.
+    """
+    spans = [(file.contents.first, file.contents.last) for file in segments]
+    resumed: dict[RetiredFile, None] = {}
+    for (_, last), (following, _) in pairwise([(0, bases[0].last), *spans, (first, 0)]):
+        if following > last + 1:
+            base = next((base for base in bases if base.last + 1 >= following), BEGINNING)
+            if base.file is not None:
+                resumed[base.file] = None
+    return [*resumed]
 
 
 def _bases(found: Inventory, first: int) -> list[Base]:
@@ -119,7 +138,9 @@ def _bases(found: Inventory, first: int) -> list[Base]:
     return sorted((base for base in bases if base.last + 1 >= first), key=lambda base: base[:2])
 
 
-def _thinned(found: Inventory, bases: list[Base], room_bytes: int) -> list[RetiredFile]:
+def _thinned(
+    found: Inventory, bases: list[Base], room_bytes: int, count_max: int
+) -> list[RetiredFile]:
     """Choose as many of the retired snapshots after `bases[0]` as fit, spread over the time.
 
     The oldest goes last. Under frequent SAVEs, no other would get old enough to become the base.
@@ -132,7 +153,7 @@ def _thinned(found: Inventory, bases: list[Base], room_bytes: int) -> list[Retir
     while True:
         files = {at: base.file for at, base in enumerate(bases) if at and base.file is not None}
         kept = [*files.values()]
-        if len(kept) <= HISTORY_SNAPSHOTS_MAX and _size(found, kept) <= room_bytes:
+        if len(kept) <= count_max and _size(found, kept) <= room_bytes:
             return kept
         del bases[min([*files][1:] or files, key=gap_seconds)]
 

@@ -93,10 +93,14 @@ class Histories:
             first, last = plan.reach.last + 1, driver.snapshot.index
             found = {header(record).index: record for record in history.entries(first - 1)}
             committed = self.simulation.checks.rules.committed
-            wrong = [at for at in range(first, last + 1) if found.get(at) != committed[at].record]
+            wrong = [at for at in found if at <= last and found[at] != committed[at].record]
             require(not wrong, "the history has the committed log", machine.nid, wrong[:5])
-            moment = find_moment(history, max(first, 2), NEVER)
-            require(moment.last == max(first - 1, 1), "a restore reaches the oldest state", moment)
+            ends = [at for at in range(first, last + 1) if at not in found and at + 1 in found]
+            lost = [at for at in ends if at not in history.metas]
+            require(not lost, "a snapshot follows each gap", machine.nid, lost)
+            if first > 1 or 1 in found:
+                moment = find_moment(history, max(first, 2), NEVER)
+                require(moment.last == max(first - 1, 1), "a restore reaches the oldest", moment)
             history.disk.release()
 
 

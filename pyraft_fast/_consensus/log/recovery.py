@@ -141,6 +141,8 @@ def open_log(
     configs, last_term = recovered.configs, recovered.last_term
     if snapshot is not None and not agrees(wal, snapshot):
         hard = HardState(max(hard.term, snapshot.term), hard.vote, snapshot.index)
+        if history is not None:
+            wal.retire_into(history)
         wal.reset(snapshot.index, snapshot.term, hard)
         configs, last_term = [], snapshot.term
         warnings.append(f"the log restarts after the snapshot of index {snapshot.index}")

@@ -370,18 +370,19 @@ class Wal:
     def reset(self, index: int, term: int, state: HardState) -> None:
         """Drop all entries, and continue after a durable snapshot at `index`.
 
-        On return the change is durable and older segments are deleted. Writer thread. After a
+        On return the change is durable and older segments are retired. Writer thread. After a
         StorageError, retry or keep using the old log.
         """
         self._check_alive()
         check(state.term >= self._state.term, "terms never go back", state, self._state)
         record = seal(KIND_RESET, index, term, 0, 0, 0, 0, 0, b"")
         self._rotate(index + 1, term, state, [record])
+        # The entries after the last recorded commit may be wrong, so a restore never uses them.
+        self._drop_oldest(len(self._files) - 1, max(self._state.commit, self._positions.first - 1))
         self._state = state
         self._last_term = term
         with self._lock:
             self._positions.restart(index + 1)
-        self._drop_oldest(len(self._files) - 1, is_history=False)  # a gap follows them
         self._old.delete_all()
 
     def compact(self, keep_from: int) -> int:
@@ -401,11 +402,11 @@ class Wal:
                 count += 1
         if count:
             self.sync()  # entries that overwrote those in these segments must be durable first
-        self._drop_oldest(count, is_history=True)
+        self._drop_oldest(count, self._positions.last)
         return count
 
     def retire_into(self, history: HistoryFiles) -> None:
-        """From now on, keep the segments that `compact` drops in `history`."""
+        """From now on, keep the segments that `compact` and `reset` drop in `history`."""
         self._old.retire_into(history)
 
     def settled_beginning(self) -> tuple[int, int] | None:
@@ -713,16 +714,19 @@ class Wal:
             name = names.segment_name(self._identity.nid, first_index, sequence, self.ending)
         return names.joined(self._folder, name)
 
-    def _drop_oldest(self, count: int, is_history: bool) -> None:
-        """Close the oldest `count` segments, and queue them for the history or for deletion."""
+    def _drop_oldest(self, count: int, last_valid: int) -> None:
+        """Close the oldest `count` segments, and queue them for the history or for deletion.
+
+        Their entries count only up to `last_valid`.
+        """
         with self._lock:
             dropped = self._files[:count]
             self._files = self._files[count:]
             for file in dropped:
-                first, sequence = self._positions.first, file.head.sequence
+                first, sequence = min(self._positions.first, last_valid + 1), file.head.sequence
                 self._positions.forget_below(self._positions.first_behind(sequence))
-                contents = Contents(SEGMENT, first, self._positions.first - 1, sequence)
-                self._old.add(file.path, contents if is_history else None)
+                last = min(self._positions.first - 1, last_valid)
+                self._old.add(file.path, Contents(SEGMENT, first, last, sequence))
                 with contextlib.suppress(OSError):
                     self._disk.close(file.fd)
 

@@ -34,6 +34,11 @@ class Folder:
             self.sizes[f"{self.first}.log"] = self.segment_bytes
             self.first, self.sequence = self.first + 10, self.sequence + 1
 
+    def catch_up(self, now: int) -> None:
+        """Take the leader's snapshot, in place of all entries since the last `save`."""
+        self.first = now + 1
+        self.save(now)
+
     def trim(self, now: int, room_bytes: int = ENDLESS, duration_seconds: int = HOUR) -> Plan:
         found = Inventory(self.retired, self.snapshots, self.sizes, self.first, self.sequence)
         chosen = plan(found, now, duration_seconds, room_bytes)
@@ -96,7 +101,7 @@ def test_small_segments_are_bounded_in_number() -> None:
     assert 400 < sum(file.contents.kind == SEGMENT for file in kept) <= HISTORY_SEGMENTS_MAX
 
 
-def test_nothing_before_a_gap_stays() -> None:
+def test_nothing_before_a_missing_file_stays() -> None:
     folder = Folder()
     for now in 100, 200, 300, 400, 500:
         folder.save(now)
@@ -104,3 +109,25 @@ def test_nothing_before_a_gap_stays() -> None:
     chosen = folder.trim(500)
     assert chosen.reach.last == 200
     assert min(file.contents.last for file in chosen.kept) == 200
+
+
+def test_the_segment_in_whose_middle_the_base_falls_stays() -> None:
+    folder = Folder()
+    for now in 105, 205, 305:
+        folder.save(now)
+    chosen = folder.trim(105 + HOUR)
+    segments = [file.contents for file in chosen.kept if file.contents.kind == SEGMENT]
+    assert (chosen.reach.last, segments[0].first) == (105, 101)
+
+
+def test_the_log_before_a_gap_stays_for_an_hour_with_the_snapshot_after_the_gap() -> None:
+    folder = Folder(segment_bytes=0)
+    folder.save(100)
+    folder.save(110)
+    folder.catch_up(120)
+    for now in range(130, 500, 10):
+        folder.save(now)
+        chosen = folder.trim(now, room_bytes=100)  # for one snapshot
+    snapshots = [file.contents.last for file in chosen.kept if file.contents.kind == SNAPSHOT]
+    assert (chosen.reach.last, snapshots) == (0, [120])
+    assert min(file.contents.last for file in folder.trim(120 + HOUR).kept) == 120
