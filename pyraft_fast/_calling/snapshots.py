@@ -101,7 +101,6 @@ def _restore(
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise StorageError(done.stderr.strip())
-    # These say that writes may be missing, as when the archive ends before `until`.
     for line in done.stderr.splitlines():
         if line.startswith(WARNING):
             logger.warning("%s: %s", source, line.removeprefix(WARNING))

@@ -282,8 +282,11 @@ def temporary_segments(names: list[str], nid: str) -> list[str]:
 
 
 def temporary_snapshots(names: list[str], nid: str) -> list[str]:
-    """This node's partly written snapshots among `names`."""
-    return _leftovers(names, nid, SNAPSHOT + TEMPORARY)
+    """This node's partly written snapshots among `names`.
+
+    `restore` saves a replay under a temporary name, which has a second such ending meanwhile.
+    """
+    return _leftovers(names, nid, SNAPSHOT + TEMPORARY, SNAPSHOT + 2 * TEMPORARY)
 
 
 def partials(names: list[str], nid: str) -> list[PartialName]:

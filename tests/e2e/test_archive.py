@@ -225,7 +225,7 @@ def test_handlers_need_their_program_and_a_new_cluster_needs_a_new_archive(
     assert "('double'); name the program" in tool(*words, status=1)
     assert "other code for 'double'" in tool(*words, "--program", changed, status=1)
     changed.write_text(HANDLER.replace("def double", "@(lambda handler: handler)\ndef double"))
-    tool(*words[:-1], tmp_path / "other", "--program", changed, warning="may depend on has changed")
+    tool(*words[:-1], tmp_path / "other", "--program", changed)
     tool(*words, "--program", program)
     try:
         new.program = old.program

@@ -76,13 +76,14 @@ def test_a_restore_needs_the_settings_of_the_service(shop, source, tmp_path, mon
     assert status == 0 and "outcome" not in said
 
 
-def test_a_restore_says_what_it_could_not_check(shop):
+def test_a_restore_that_cannot_be_checked_needs_consent(shop):
     bill(shop)
     shop.kill()
     for path in shop.folder.glob("*.outcomes*"):
         path.unlink()
     status, said = restore(shop, shop.folder)
-    assert status == 0 and "the outcomes of 1 of the entries were not checked" in said
+    assert status == 1 and "lack the outcomes of 1 of the entries" in said
+    assert restore(shop, shop.folder, "--accept-changes")[0] == 0
 
 
 def test_a_single_node_takes_other_results_only_when_told_to(shop, tmp_path):

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -93,6 +94,9 @@ def test_restore_accepts_the_time_that_status_shows(tmp_path: Path) -> None:
         node.client().set("key", "value")
         assert command("purge", node.addr, "--yes")[0] == 0
         shown = eventually(lambda: re.search(r"back to (\S+Z)", command("status", node.addr)[1]))
+        eventually(lambda: datetime.now(UTC) > datetime.fromisoformat(shown[1]))
+        for _ in range(2):  # the second write records the commit of the first
+            node.client().incr("later")
         status, text = command("restore", node.folder, "--until", shown[1], "--dir", tmp_path / "b")
         assert status == 0, text
     finally:

@@ -20,7 +20,7 @@ from pydantic import BaseModel, SecretStr
 
 from pyraft_fast import Index, Machine, Node, Stored, Timers, open_snapshot, read, write
 from pyraft_fast.client import AsyncClient, Client
-from pyraft_fast.errors import CommandError, ConfigError, NoPerm
+from pyraft_fast.errors import CommandError, ConfigError, NoPerm, StorageError
 from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.command_line import command
 
@@ -255,9 +255,10 @@ def test_all_tools_take_a_bare_port_and_count_no_timers(tmp_path):
         assert command("import", export, "--to", port)[0] == 0
 
 
-def test_a_snapshot_warns_if_the_log_ends_before_its_time(node, client, folder, caplog):
-    with open_snapshot(folder, Desk, until=datetime.now(UTC) + timedelta(hours=1)):
-        assert "Any writes between these times are missing" in caplog.text
+def test_a_snapshot_is_refused_if_the_log_ends_before_its_time(node, client, folder):
+    later = datetime.now(UTC) + timedelta(hours=1)
+    with pytest.raises(StorageError, match="log ends at .*out --until"):
+        open_snapshot(folder, Desk, until=later).__enter__()
 
 
 @dataclass

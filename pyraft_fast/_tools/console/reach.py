@@ -20,7 +20,7 @@ def longest_reach(infos: Iterable[Mapping[str, str]]) -> dict[str, Any] | None:
 
 def describe_reach(reach: Mapping[str, Any]) -> str:
     """Format the result of `longest_reach`."""
-    # The snapshot was taken during that second, so `--until` surely accepts the next one.
+    # The snapshot was taken during that second, so a restore surely reaches the next one.
     time = datetime.fromtimestamp(reach["time"] + 1, UTC)
     moment = f"{time:%Y-%m-%dT%H:%M:%S}Z" if reach["index"] else "the cluster's first entry"
     return f"a restore from the folder of node {reach['node']} reaches back to {moment}"

@@ -8,28 +8,33 @@ digests of each entry's effect, which a node writes beside its log (`_server.dig
 import sys
 from collections.abc import Iterator
 
-from pyraft_fast._native._keyspace import Outcome
 from pyraft_fast._storage.outcomes import OutcomeRecord, RecordedOutcomes
+from pyraft_fast._store.rules import JOURNAL
+from pyraft_fast._store.store import Store
 
 
 class ReplayCheck:
     """Collects the differences. The applier calls it in place of a node's own check.
 
-    `outcome` always has the digests of the entry that was just applied. `records` are the recorded
-    outcomes, and must be sorted by index.
+    `store.outcome` always has the digests of the entry that was just applied. `records` are the
+    recorded outcomes, and must be sorted by index.
     """
 
     # The last entry with a recorded outcome. With this value, the applier has us check every entry.
     recorded_index = sys.maxsize
 
-    def __init__(self, outcome: Outcome, records: Iterator[OutcomeRecord]) -> None:
-        self._outcome = outcome
+    def __init__(self, store: Store, records: Iterator[OutcomeRecord]) -> None:
+        self._store = store
+        self._outcome = store.outcome
         self._records = records
         self._recorded = RecordedOutcomes()
         self._read_index = 0  # of the last record that was read
         self.differing_index = 0  # of the first entry with another outcome
         self.differing: list[str] = []  # its commands; later entries may only inherit the fault
         self.unchecked_count = 0  # of entries that have an outcome, but no record
+        self.checked_count = 0  # of those that have both
+        # Below the journal's level, an outcome covers only part of a large container.
+        self.has_partial_outcomes = False
 
     def skip_to(self, index: int) -> None:
         """Do nothing, since `records` already begin after the snapshot."""
@@ -49,6 +54,9 @@ class ReplayCheck:
         recorded = self._recorded.take(index, term, has_outcome=any(replayed))
         if recorded is None:
             self.unchecked_count += any(replayed)
-        elif recorded != replayed and not self.differing_index:
+            return
+        self.checked_count += any(replayed)
+        self.has_partial_outcomes |= any(replayed) and self._store.level < JOURNAL
+        if recorded != replayed and not self.differing_index:
             self.differing_index = index
             self.differing = sorted(set(self._outcome.log[::2]))  # it alternates names and digests

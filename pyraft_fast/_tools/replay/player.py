@@ -79,6 +79,8 @@ class ReplaySummary(TypedDict):
     differing_index: int  # the first entry whose outcome is not the recorded one, or 0
     differing: list[str]  # the commands of that entry
     unchecked_count: int  # how many entries have an outcome that was not recorded
+    checked_count: int  # how many have one that was
+    has_partial_outcomes: bool  # some of those may match in spite of a difference
 
 
 class _ReplayApplier(Applier):
@@ -278,7 +280,7 @@ class Player(Engine):
 
         # Have the applier compare each entry's outcome with the recorded one, and tell us of
         # repairs. We cannot carry out a repair, because its data are not in the log.
-        check = ReplayCheck(self._host.store.outcome, self.history.outcomes(index, until))
+        check = ReplayCheck(self._host.store, self.history.outcomes(index, until))
         applier.check_with(check)
         repairs: list[int] = []
         self._host.store.databases.repairs.on_entry = lambda _: repairs.append(applier.index)
@@ -305,6 +307,8 @@ class Player(Engine):
             "differing": check.differing,
             "differing_index": check.differing_index,
             "unchecked_count": check.unchecked_count,
+            "checked_count": check.checked_count,
+            "has_partial_outcomes": check.has_partial_outcomes,
             "repairs": repairs,
             "has_results": bool(applier.results.state_id),  # empty until results are stored
             "goes_on": goes_on,

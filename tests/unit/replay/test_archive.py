@@ -84,7 +84,7 @@ def test_a_restore_begins_with_the_newest_snapshot_before_its_moment(tmp_path: P
     add_backup(tmp_path, 20)
     add_entries(tmp_path, 11, 15)
     add_entries(tmp_path, 11, 30)
-    assert moment(tmp_path) == moment(tmp_path, 31) == moment(tmp_path, second=99) == (20, 30)
+    assert moment(tmp_path) == moment(tmp_path, 31) == (20, 30)
     assert moment(tmp_path, 21) == moment(tmp_path, second=20.001) == (20, 20)
     assert moment(tmp_path, 20) == moment(tmp_path, second=20) == (10, 19)
     with pytest.raises(
@@ -121,7 +121,6 @@ def test_a_time_that_the_clocks_showed_twice_is_not_guessed(tmp_path: Path) -> N
     with pytest.raises(StorageError, match="--before-index 15 or --before-index 115"):
         moment(tmp_path, second=15)
     assert moment(tmp_path, second=25) == (20, 124)
-    assert moment(tmp_path, second=99) == (20, 130)
 
 
 @pytest.mark.parametrize(
@@ -139,17 +138,15 @@ def test_a_later_correction_of_slow_clocks_is_found(tmp_path, step_ms, now_ms, f
     assert len(past.warnings) == bool(found_ms)
 
 
-@pytest.mark.parametrize(("last", "second"), [(10, 11), (15, 15), (15, 99)])
-def test_a_restore_warns_if_the_log_ends_before_its_time(
-    tmp_path: Path, last: int, second: int
-) -> None:
+@pytest.mark.parametrize("last", [10, 15])
+def test_a_restore_is_refused_if_the_log_ends_before_its_time(tmp_path: Path, last: int) -> None:
     add_backup(tmp_path, 10)
     if last > 10:
         add_entries(tmp_path, 11, last)
-    past = open_history(str(tmp_path), None)
-    find_moment(past, NEVER, EPOCH_MS + 1000 * second)
-    end = f"the log ends at {shown_time(EPOCH_MS + 1000 * last)}"
-    assert [text.startswith(end) for text in past.warnings] == [True] * (second > last)
+        assert moment(tmp_path, NEVER, last) == (10, last - 1)
+    with pytest.raises(StorageError, match=f"ends at {shown_time(EPOCH_MS + 1000 * last)}, so"):
+        moment(tmp_path, NEVER, last + 1)
+    assert moment(tmp_path) == (10, last)
 
 
 @pytest.mark.parametrize("has_later_entries", [True, False])
@@ -217,11 +214,10 @@ def test_only_the_latest_moment_has_the_entries_that_look_uncommitted(tmp_path: 
     wal.sync()
     wal.close()
     assert moment(tmp_path) == (0, 10)
-    past = open_history(str(tmp_path), None)
-    assert find_moment(past, NEVER, EPOCH_MS + 1000 * DAY).last == 8
-    assert "left out from entry 9 on" in past.warnings[0] and "without --until" in past.warnings[0]
-    with pytest.raises(StorageError, match="the committed log ends at entry 8"):
-        moment(tmp_path, 10)
+    assert moment(tmp_path, 9) == (0, 8)
+    for target in (10, None), (NEVER, DAY):
+        with pytest.raises(StorageError, match=r"log ends at entry 8.*without --until.*-index 9$"):
+            moment(tmp_path, *target)
     assert "set k 8\n" in command("log", tmp_path)[1]
     assert "set k 9  (not known to be committed)\n" in command("log", tmp_path)[1]
 

@@ -1,4 +1,4 @@
-"""A restore never runs the log through other code without saying so."""
+"""A restore never runs the log through other code without consent."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -13,7 +13,8 @@ from pyraft_fast.errors import StorageError
 
 MOMENT = rewind.Moment(BEGINNING, 9, 0, 0)
 CLEAN = {"missing": [], "surely_edited": [], "changed": [], "repairs": [], "index": MOMENT.last}
-CLEAN |= {"differing": [], "differing_index": 0, "unchecked_count": 0}
+CLEAN |= {"differing": [], "differing_index": 0, "unchecked_count": 0, "checked_count": 5}
+CLEAN |= {"has_partial_outcomes": False}
 
 
 @pytest.fixture
@@ -35,10 +36,17 @@ def test_an_edited_handler_needs_consent(restore: Callable[..., None]) -> None:
     restore(accepts_changes=True, surely_edited=["sell"])
 
 
-def test_a_change_that_may_matter_gets_a_warning(
-    restore: Callable[..., None], capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("doubt", [{"unchecked_count": 1}, {"has_partial_outcomes": True}])
+def test_a_change_that_may_matter_needs_consent_if_outcomes_cannot_tell(
+    restore: Callable[..., None], doubt: dict[str, Any]
 ) -> None:
+    restore(accepts_changes=False, **doubt)
     restore(accepts_changes=False, changed=["sell"])
-    assert "code that 'sell' may depend on has changed" in capsys.readouterr().err
-    restore(accepts_changes=True, changed=["sell"])
-    assert not capsys.readouterr().err
+    with pytest.raises(StorageError, match=r"other code for 'sell'.*--accept-changes"):
+        restore(accepts_changes=False, changed=["sell"], **doubt)
+
+
+def test_a_replay_without_any_recorded_outcome_needs_consent(restore: Callable[..., None]) -> None:
+    with pytest.raises(StorageError, match=r"cannot be checked.*--accept-changes"):
+        restore(accepts_changes=False, unchecked_count=1, checked_count=0)
+    restore(accepts_changes=True, unchecked_count=1, checked_count=0)

@@ -5,6 +5,7 @@ from unittest import mock
 import pytest
 
 from pyraft_fast._storage.outcomes import OutcomeRecord
+from pyraft_fast._store.rules import JOURNAL
 from pyraft_fast._tools.replay.outcome_check import ReplayCheck
 
 
@@ -28,8 +29,10 @@ def test_a_replay_is_compared_with_its_records(
     records: list[OutcomeRecord], replayed: list[int], differing_index: int, unchecked_count: int
 ) -> None:
     outcome = mock.Mock(machines=0, log=["pay", 1])
-    check = ReplayCheck(outcome, iter(records))
+    check = ReplayCheck(mock.Mock(outcome=outcome, level=JOURNAL - 1), iter(records))
     for index, keys in enumerate(replayed, 1):
         outcome.keys = keys
         check.check(index, 2)
     assert (check.differing_index, check.unchecked_count) == (differing_index, unchecked_count)
+    assert check.checked_count == sum(map(bool, replayed)) - unchecked_count
+    assert check.has_partial_outcomes == bool(check.checked_count)

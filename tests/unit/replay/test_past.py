@@ -8,7 +8,7 @@ from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import header
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.disk import OS_DISK
-from pyraft_fast._storage.history import HistoryFiles, rename_retired_segments
+from pyraft_fast._storage.history import HistoryFiles, delete_history, rename_retired_segments
 from pyraft_fast._storage.manifest import record_synced, write_manifest
 from pyraft_fast._storage.segments import find_segments
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
@@ -116,6 +116,26 @@ def test_entries_from_before_a_reset_of_the_log_are_ignored(tmp_path: Path) -> N
     assert [index for index, _ in entries(NodeHistory([str(tmp_path)]), 10)] == list(
         range(501, 511)
     )
+
+
+@pytest.mark.parametrize("resumed", [200, 500], ids=["inside a wrong tail", "after it"])
+def test_the_committed_log_before_a_reset_stays_in_the_history(tmp_path: Path, resumed) -> None:
+    wal = log_in(tmp_path)
+    wal.retire_into(HistoryFiles(OS_DISK, str(tmp_path), NID, lambda: 5000))
+    append(wal, 1, 99)
+    append(wal, 100, 300, commit=100)
+    snapshot(tmp_path, resumed)
+    wal.reset(resumed, 2, HardState(2, "", resumed))
+    append(wal, resumed + 1, resumed + 1, term=2, commit=resumed + 1)
+    wal.close()
+    delete_history(OS_DISK, str(tmp_path), NID, beyond=resumed + 1)  # as the next start does
+
+    past = NodeHistory([str(tmp_path)], has_history=True)
+    assert [index for index, _ in entries(past)] == [*range(1, 101), resumed + 1]
+    assert find_moment(past, 101, NEVER).last == 100
+    assert find_moment(past, NEVER, NEVER).last == resumed + 1
+    with pytest.raises(StorageError, match=f"101 to {resumed} are missing here, but another"):
+        find_moment(past, 102, NEVER)
 
 
 def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> None:

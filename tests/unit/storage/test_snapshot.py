@@ -333,10 +333,12 @@ def test_the_index_decides_which_is_newest_not_the_clock():
 def test_two_snapshots_are_kept_and_leftovers_go():
     disk = FakeDisk()
     paths = [put(disk, index) for index in (5, 100, 20, 40)]
-    disk.close(disk.create(paths[1] + names.TEMPORARY))
+    halves = [paths[1] + count * names.TEMPORARY for count in (1, 2)]  # of a node, and of `restore`
+    for path in halves:
+        disk.close(disk.create(path))
     disk.close(disk.create(f"{FOLDER}/{names.snapshot_name('other', 1, 1)}{names.TEMPORARY}"))
     assert snapshot.prune(FOLDER, NID, disk=disk) == [paths[2], paths[0]]
-    assert snapshot.remove_leftovers(FOLDER, NID, disk) == [paths[1] + names.TEMPORARY]
+    assert snapshot.remove_leftovers(FOLDER, NID, disk) == halves
     assert len(disk.files) == 3
 
 
