@@ -15,7 +15,7 @@ from pyraft_fast._storage.names import NodeFile
 
 
 def delete_leftovers(disk: Disk, folder: str, nid: str) -> None:
-    """Durably delete what migrations, repairs, `recover` and earlier clusters have left.
+    """Durably delete what migrations, repairs, `restore`, `recover` and earlier clusters have left.
 
     Raises StorageError.
     """
@@ -23,6 +23,7 @@ def delete_leftovers(disk: Disk, folder: str, nid: str) -> None:
     is_copy = re.compile(
         rf"(before-.+-(v|drops)\d+-{re.escape(quote(nid, safe=''))}\.dat"
         rf"|{re.escape(NodeFile.DISCARDED.name_for(nid))})(\.tmp)?"
+        rf"|{re.escape(NodeFile.LOAD.name_for(nid) + names.TEMPORARY)}"
         rf"|{start}.*{re.escape(names.KEPT)}"
     ).fullmatch
     is_own = re.compile(rf"{start}|raft_{re.escape(nid)}_[\d_]+\.").match  # pyraft quotes no id
@@ -30,7 +31,7 @@ def delete_leftovers(disk: Disk, folder: str, nid: str) -> None:
     listed = list_folder(disk, folder)
     delete_files(disk, folder, filter(is_copy, listed))
     for name in listed:
-        if _is_recovered(name, nid) or name == pyraft_files.KEPT:
+        if _is_recovered(name, nid) or name in (pyraft_files.KEPT, NodeFile.RECOVER.name_for(nid)):
             inner = names.joined(folder, name)
             delete_files(disk, inner, filter(is_own, list_folder(disk, inner)))
             with failing("sync", inner):

@@ -24,11 +24,12 @@ class Kinds(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RecordedKinds(msgspec.Struct, frozen=True):
-    """The fields of a catalog entry that are needed to look up kinds. Others are ignored."""
+    """The fields of a catalog entry that a restore and a purge need. Others are ignored."""
 
     version: int = 0
     schema: dict[str, msgspec.Raw] = {}
     kinds: Kinds | None = None
+    problem: str = ""
 
     def has_timers(self, field: str) -> bool | None:
         """Whether a field is a `Timers`.

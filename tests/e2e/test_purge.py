@@ -85,16 +85,17 @@ def test_purge_reaches_all_groups_while_they_take_writes(tmp_path: Path) -> None
 
 
 @pytest.mark.long
-def test_purge_warns_of_an_answer_that_stays_until_its_client_is_closed(tmp_path: Path) -> None:
+def test_purge_fails_for_an_answer_that_stays_until_its_client_is_closed(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, 1)
     try:
         (node,) = cluster.start().nodes
         node.client().set("email", SECRET)
         with Client(node.addr, timeout=3600) as client:
             client.command("getdel", "email")
-            assert "close those clients" in command("purge", node.addr, "--yes")[1]
+            status, text = command("purge", node.addr, "--yes")
+            assert status == 1 and "close those clients" in text
             assert holders(tmp_path)
         status, text = command("purge", node.addr, "--yes")
-        assert (status, "warning" in text, holders(tmp_path)) == (0, False, set())
+        assert (status, holders(tmp_path)) == (0, set()), text
     finally:
         cluster.cleanup()

@@ -11,7 +11,7 @@ COMMANDS: Final = Commands("cluster")
 
 
 @COMMANDS.local(
-    "RAFT.PURGE <ANSWERS|STATUS|START index>",
+    "RAFT.PURGE <REMAINS|STATUS|START index>",
     "0.11.0",
     "Removes deleted data from this node's files, for pyraft-fast purge.",
     most=2,
@@ -20,8 +20,8 @@ COMMANDS: Final = Commands("cluster")
 )
 def do_purge(node: AdminHost, words: Words) -> Future:
     step = option(words[1]), len(words)
-    if step == ("ANSWERS", 2):
-        return node.engine.requests.survey_answers()
+    if step == ("REMAINS", 2):
+        return node.engine.requests.survey_remains()
     if step == ("STATUS", 2):
         return node.engine.requests.purge_status()
     if step == ("START", 3):

@@ -83,6 +83,8 @@ END: Final = "raft.end"
 # Begins a stored answer that is packed. No reply in RESP begins with this byte.
 PACKED: Final = b"\xc1"
 TYPED: Final = b"\xc2"  # likewise begins a pair: a reply in RESP3, and its value with its types
+# Stored answers that tell nothing about any data.
+BARE_ANSWERS: Final = (b"+OK\r\n", b"_\r\n", b":0\r\n", b":1\r\n", PACKED + packb(None))
 
 MINUTE_MS: Final = 60_000
 KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
@@ -317,19 +319,27 @@ class Once:
         for name in names:
             self._expired(name)
 
-    def answers_needed_ms(self, now_ms: int) -> dict[str, int]:
-        """For each stored answer, how much longer its write may be sent again; 0 or less if not.
+    def needed_answers(self, now_ms: int) -> dict[tuple[str, int], int]:
+        """For each answer that may hold data, how much longer its write may be sent again.
 
-        We know only the session's expiry, so this is up to a minute too long; see `_record`.
+        The keys are the writes' sessions and numbers.
         """
-        deadlines = self._sessions.deadlines
-        return {name: deadlines.get(name, 0) - KNOWN_MS - now_ms for name in list(self._answers)}
+        return {
+            (name, self.newest(name, now_ms)): needed_ms
+            for name, answer in self._answers.pairs()
+            if answer not in BARE_ANSWERS and (needed_ms := self._needed_ms(name, now_ms)) > 0
+        }
 
     def drop_unneeded_answers(self, now_ms: int) -> None:
         """Forget the answers to writes whose deadlines have passed. Their numbers stay used."""
-        for name, needed_ms in self.answers_needed_ms(now_ms).items():
-            if needed_ms <= 0:
+        for name in list(self._answers):
+            if self._needed_ms(name, now_ms) <= 0:
                 self._expired(name)
+
+    def _needed_ms(self, name: str, now_ms: int) -> int:
+        """We know only the session's expiry, so this is up to a minute too long; see `_record`."""
+        known_until_ms: int = self._sessions.deadlines.get(name, 0)
+        return known_until_ms - KNOWN_MS - now_ms
 
     def _expired(self, name: str) -> None:
         self._answers.pop(name, None)

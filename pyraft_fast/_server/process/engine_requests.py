@@ -69,12 +69,17 @@ class OperatorRequests:
             future, lambda service: future.set(service.replica.checks.outcomes.export(first, last))
         )
 
-    def survey_answers(self) -> Future:
-        """Find out how long stored answers are needed; see `Purge.survey_answers`."""
+    def survey_remains(self) -> Future:
+        """Find the state that may quote deleted data; see `Purge.survey`."""
         future = Future(("purge",))
-        return self._calls.in_loop_soon(
-            future, lambda service: service.saving.purge.survey_answers(future)
-        )
+
+        def survey(service: NodeService) -> None:
+            host, machines = service.host, service.replica.agreement.versions.announcer.machines
+            with host.data_lock:
+                timer_counts = machines.timer_counts()
+            service.saving.purge.survey(future, service.front.dispatch_table.router, timer_counts)
+
+        return self._calls.in_loop_soon(future, survey)
 
     def start_purge(self, index: int) -> Future:
         """Begin to remove from the files what the entries up to `index` have deleted."""

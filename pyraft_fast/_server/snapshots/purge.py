@@ -1,8 +1,9 @@
 """One node's part of `pyraft-fast purge`, which removes deleted data from its files.
 
-The node applies the log up to an index that the tool names, and forgets the stored answers that no
-caller can ask for any more. Consensus then *cuts* the log, a snapshot covers everything before the
-cut, and consensus deletes all older files (`_consensus.purge`).
+The node applies the log up to an index that the tool names, waits until the log has removed what
+has expired, and forgets the stored answers that no caller can ask for any more. Consensus then
+*cuts* the log, a snapshot covers everything before the cut, and consensus deletes all older files
+(`_consensus.purge`). `remains` lists what else that snapshot may hold.
 
 Nothing of this is logged, because nodes never compare their stored answers. A purge that is
 interrupted leaves a valid folder, and can simply be started again.
@@ -14,7 +15,9 @@ from typing import Any, Final
 
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.consensus import ConsensusRequest
+from pyraft_fast._server.groups.interface import Router
 from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.snapshots import remains
 from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
@@ -23,7 +26,6 @@ from pyraft_fast.future import Future
 POLL_SECONDS: Final = 0.02
 DROP_AGAIN_SECONDS: Final = 0.25
 WAIT_SECONDS_MAX: Final = 60.0  # for the log to be applied, and for readers of the old log
-ANSWERS_WAIT_MS_MAX: Final = 120_000  # covers callers whose timeout is up to a minute
 IDLE: Final = "idle"
 RUNNING: Final = "running"
 DONE: Final = "done"
@@ -56,19 +58,17 @@ class Purge:
         self._steps: Steps | None = None
         self.status = (IDLE, "")  # with the current step, or the reason for a failure
 
-    def survey_answers(self, reply: Future) -> None:
-        """Reply with the milliseconds for which a purge should wait for stored answers.
+    def survey(self, reply: Future, router: Router, timer_counts: list[dict[str, Any]]) -> None:
+        """Reply with the applied index, and with the results of `remains.survey`."""
 
-        Two more numbers follow: how many answers are needed for too long to wait, and how long.
-        """
+        def look(status: dict[str, Any] | RaftException) -> object:
+            if isinstance(status, RaftException):
+                return status
+            now_ms = status.get("clock_ms", 0)
+            wait_ms, found = remains.survey(self._store, router, timer_counts, now_ms)
+            return [self._applier.index, wait_ms, [[text, [*marks]] for text, marks in found]]
 
-        def survey(status: dict[str, Any]) -> list[int]:
-            left = self._store.databases.once.answers_needed_ms(status.get("clock_ms", 0)).values()
-            late = [ms for ms in left if ms > ANSWERS_WAIT_MS_MAX]
-            wait_ms = max((ms for ms in left if 0 < ms <= ANSWERS_WAIT_MS_MAX), default=0)
-            return [wait_ms, len(late), max(late, default=0)]
-
-        reply.follow(self._ask("status"), survey)
+        reply.follow(self._ask("status"), look)
 
     def start(self, index: int) -> None:
         """Purge what the entries up to `index` have deleted. This replaces a purge in progress."""
@@ -88,10 +88,14 @@ class Purge:
     def _run(self, index: int) -> Steps:
         self.status = (RUNNING, "applying the log")
         yield from self._applied(index)
-        last = yield from _result(self._ask("cut"))
         status = yield from _result(self._ask("status"))
+        now_ms = status.get("clock_ms", 0)
+
+        self.status = (RUNNING, "removing expired keys")
+        yield from self._expired(now_ms)
+        last = yield from _result(self._ask("cut"))
         yield from self._applied(last)
-        self._store.databases.once.drop_unneeded_answers(status.get("clock_ms", 0))
+        self._store.databases.once.drop_unneeded_answers(now_ms)
 
         self.status = (RUNNING, "writing a snapshot")
         written = Future(("snapshot",))
@@ -111,6 +115,20 @@ class Purge:
             if self._loop.time() > deadline:
                 raise TryAgain(f"it has applied the log up to {self._applier.index}, not {index}")
             yield POLL_SECONDS
+
+    def _expired(self, now_ms: int) -> Steps:
+        """Wait for the entries that remove what is due at `now_ms`. Each removes only some."""
+        removed, deadline = -1, 0.0
+        while self._state.is_partial() or self._has_due(now_ms):
+            if self._store.removed != removed:
+                removed, deadline = self._store.removed, self._loop.time() + WAIT_SECONDS_MAX
+            if self._loop.time() > deadline:
+                raise TryAgain("it still has expired keys; it needs a leader and a majority")
+            yield POLL_SECONDS
+
+    def _has_due(self, now_ms: int) -> bool:
+        due_ms = self._store.databases.next_deadline_ms()
+        return due_ms is not None and due_ms <= now_ms
 
     def _dropped(self, last: int) -> Steps:
         try:

@@ -15,6 +15,7 @@ from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._output.confirmation import confirm
 from pyraft_fast._output.progress import ProgressLine, time_left
 from pyraft_fast._server.snapshots.purge import DONE, FAILED, RUNNING
+from pyraft_fast._store.words import syntax_error
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
@@ -22,20 +23,24 @@ from pyraft_fast.errors import RaftException, printable
 
 POLL_SECONDS: Final = 0.05
 CLOCK_MARGIN_SECONDS: Final = 1.0  # nodes estimate the cluster's time a little differently
+GRACE_SECONDS: Final = 3.0  # for remains to go by themselves, as with a client's next write
 NODE_SECONDS_MAX: Final = 3600.0  # for one node's purge, most of which is its snapshot
 DESCRIPTION: Final = """\
 Remove all data that have been deleted so far from the files of every member. The cluster keeps
 serving. Backups, archives and log output are not touched.
 
 The cluster keeps each caller's latest answer, in case the call is sent again. Such an answer may
-hold deleted data, so this command first waits about a minute for recent ones to expire.
+hold deleted data, so this command first waits about a minute for recent ones to expire. It also
+empties the cache of Lua scripts, as SCRIPT FLUSH does. If anything else may still quote deleted
+data, such as the error of a timer or a migration, it fails and names the remedy.
 """
 EPILOG: Final = """\
-exit status: 0 all members are purged; 1 some are not, or nothing was changed; 2 invalid flags.
+exit status: 0 the data are gone; 1 some may remain, or nothing was changed; 2 invalid flags.
 """
 WARNING: Final = """\
 This deletes their history and old log, and the copies that migrations, repairs and `recover` have
 left in their folders. No mistake made before now can be undone from those folders afterwards.
+Clients will have to send their Lua scripts again, as after SCRIPT FLUSH.
 """
 
 
@@ -50,6 +55,14 @@ class Member(NamedTuple):
 
     def __str__(self) -> str:
         return f"node {self.nid} at {self.address}" if self.nid else f"the node at {self.address}"
+
+
+class Survey(NamedTuple):
+    """The members' answers to RAFT.PURGE REMAINS; see `_server.snapshots.remains`."""
+
+    indexes: dict[str, int]  # by group: the last entry that any member knows to be committed
+    wait_ms: int
+    remains: set[tuple[str, str, int]]  # the group, text and mark of each
 
 
 class Roll:
@@ -108,7 +121,8 @@ class Roll:
         try:
             return ask(self._named, member.address, *words)
         except RaftException as error:
-            self.fail(member, str(error))
+            is_old = words[:2] == ("RAFT.PURGE", "REMAINS") and str(syntax_error()) in str(error)
+            self.fail(member, "its release is too old; upgrade it" if is_old else str(error))
             return None
 
     def fail(self, member: Member, reason: str) -> None:
@@ -124,19 +138,21 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     roll = _called(named)  # anew, so that it covers what was deleted while we asked
 
     with ProgressLine(sys.stderr) as progress:
-        _await_answers(roll, progress)
+        _flush_scripts(roll)
+        survey = _lasting_remains(roll, progress)
         # Leaders go first. Any snapshot that they send from then on is a purged one.
         members = sorted(roll.reached, key=lambda member: not member.is_leader)
         for done, member in enumerate(members):
-            if _purge(roll, member, progress, done):
+            if _purge(roll, member, survey.indexes[member.cluster], progress, done):
                 progress.clear()
                 out.write(f"{member} is purged\n")
                 out.flush()
 
-    if roll.failures:
+    if roll.failures or survey.remains:
+        texts = sorted({text for _, text, _ in survey.remains})
+        causes = _listed(roll.failures) + "".join(f"  {printable(text)}\n" for text in texts)
         raise RaftException(
-            "deleted data may remain on these members. Fix that, and run this command again:\n"
-            + _listed(roll.failures).rstrip()
+            f"deleted data may remain. Fix that, and run this command again:\n{causes.rstrip()}"
         )
     out.write("the deleted data are gone from the files of all members\n")
     return 0
@@ -157,28 +173,43 @@ def _confirm(roll: Roll, out: TextIO) -> None:
     confirm("yes", "yes", out, sys.stdin)
 
 
-def _await_answers(roll: Roll, progress: ProgressLine) -> None:
-    """Wait until no caller can ask again for the answers that are stored now."""
-    surveys = [roll.ask(member, "RAFT.PURGE", "ANSWERS") or (0, 0, 0) for member in roll.reached]
-    wait_ms, late_count, late_ms = map(max, zip((0, 0, 0), *surveys, strict=True))
-    if late_count:
-        progress.warn(
-            f"the answers to {late_count:,} of the latest writes stay, because their callers have "
-            f"long timeouts ({time_left(late_ms / 1000)}). If they may hold deleted data, close "
-            "those clients or wait, and run this command again"
-        )
-    seconds = wait_ms and wait_ms / 1000 + CLOCK_MARGIN_SECONDS
+def _flush_scripts(roll: Roll) -> None:
+    """Empty each group's cache of scripts, whose texts may have data in them."""
+    members = sorted(roll.reached, key=lambda member: member.is_leader)
+    for member in {member.cluster: member for member in members}.values():
+        roll.ask(member, "SCRIPT", "FLUSH")
+
+
+def _lasting_remains(roll: Roll, progress: ProgressLine) -> Survey:
+    """Wait for the remains that go by themselves, and return a survey with only the others."""
+    before = _survey(roll)
+    if not before.remains:
+        return before
+    seconds = max(before.wait_ms / 1000 + CLOCK_MARGIN_SECONDS, GRACE_SECONDS)
     end = time.monotonic() + seconds
     while (left := end - time.monotonic()) > 0:
         text = f"callers may still retry their latest writes: {time_left(left)}"
         progress.show(text, seconds - left, seconds)
         time.sleep(POLL_SECONDS)
+    after = _survey(roll)
+    return after._replace(remains=after.remains & before.remains)
 
 
-def _purge(roll: Roll, member: Member, progress: ProgressLine, done: int) -> bool:
-    """Purge one member, after `done` others. Returns False if that has failed."""
-    # Whichever node has acknowledged a deletion knows that it is committed.
-    index = max(one.last_committed for one in roll.reached if one.cluster == member.cluster)
+def _survey(roll: Roll) -> Survey:
+    indexes: dict[str, int] = {}
+    wait_ms, remains = 0, set()
+    for member in roll.reached:
+        applied, its_wait_ms, found = roll.ask(member, "RAFT.PURGE", "REMAINS") or (0, 0, ())
+        # Whichever node has acknowledged a deletion knows that it is committed.
+        group = member.cluster
+        indexes[group] = max(indexes.get(group, 0), member.last_committed, applied)
+        wait_ms = max(wait_ms, its_wait_ms)
+        remains |= {(group, text, mark) for text, marks in found for mark in marks}
+    return Survey(indexes, wait_ms, remains)
+
+
+def _purge(roll: Roll, member: Member, index: int, progress: ProgressLine, done: int) -> bool:
+    """Purge one member up to `index`, after `done` others. Returns False if that has failed."""
     roll.ask(member, "RAFT.PURGE", "START", index)
     deadline = time.monotonic() + NODE_SECONDS_MAX
     while (status := roll.ask(member, "RAFT.PURGE", "STATUS")) is not None:

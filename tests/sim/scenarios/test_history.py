@@ -98,14 +98,45 @@ def test_a_purge_keeps_an_answer_only_while_its_write_may_come_again() -> None:
         assert purge(cluster, node) == ["done", ""]
         assert holders(node) and client.call(*write) == SECRET
 
-        wait_ms, late_count, _ = client.call("raft.purge", "answers")
-        assert late_count == 0
+        _, wait_ms, _ = client.call("raft.purge", "remains")
         cluster.run(wait_ms / 1000 + 0.1)
         assert purge(cluster, node) == ["done", ""]
         assert holders(node) == []
         client.call("set", "email", "bob")
         assert "not known any more" in client.send(*write).error
         assert client.call("get", "email") == "bob"
+
+
+def test_a_member_that_was_cut_off_is_purged_only_once_it_has_the_deletion() -> None:
+    with Cluster(tail_entries=0) as cluster:
+        client, behind = cluster.client(), cluster.follower()
+        client.call("set", "email", SECRET)
+        operator = cluster.client(behind)
+        assert operator.call("get", "email") == SECRET
+        cluster.cut(behind)
+        client.call("del", "email")
+
+        operator.call("raft.purge", "start", cluster.leader().raft.log.commit)
+        cluster.run(5)
+        cluster.heal()
+        cluster.run_until(lambda: operator.call("raft.purge", "status")[0] == "done")
+        assert holders(behind) == []
+
+
+def test_a_member_that_is_sent_a_snapshot_keeps_its_history() -> None:
+    with Cluster(tail_entries=0, history_seconds=60) as cluster:
+        client, down = cluster.client(), cluster.follower()
+        client.call("set", "email", SECRET)
+        client.call("del", "email")
+        cluster.client(down).call("get", "email")
+        cluster.stop(down)
+        churn(client, 3)
+        cluster.wait_ready(cluster.start(down))
+        cluster.wait_ready(cluster.restart(down))
+        cluster.run(IDLE_SECONDS + 2)
+        assert holders(down) and all(path.endswith(ENDING) for path in holders(down))
+        cluster.run(60)
+        assert holders(down) == []
 
 
 def test_a_purged_cluster_comes_back_from_a_power_loss_without_the_deleted_data() -> None:

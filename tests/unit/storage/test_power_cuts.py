@@ -18,6 +18,7 @@ from pyraft_fast._native._wire import HardState
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
 from pyraft_fast._storage import barrier, names, snapshot
 from pyraft_fast._storage.disk import move_files, replace_file
+from pyraft_fast._storage.history import Contents
 from pyraft_fast._storage.leftovers import delete_leftovers
 from pyraft_fast._storage.manifest import record_synced, synced_offset, write_manifest
 from pyraft_fast._storage.old_files import OldFiles
@@ -224,7 +225,7 @@ def test_old_segments_go_oldest_first() -> None:
     def delete(disk: StrictDisk) -> None:
         old = OldFiles(disk, lambda: disk.fsync_dir(FOLDER))
         for path in paths:
-            old.add(path, None)
+            old.add(path, Contents("wal", 1, 1))
         old.delete_all()
 
     for disk, _ in power_cuts(delete, dict.fromkeys(paths, b"x")):
@@ -236,11 +237,12 @@ def test_purged_copies_stay_deleted_and_those_of_other_nodes_stay() -> None:
     own = [
         f"before-shop-v2-{NID}.dat", f"before-shop-drops7-{NID}.dat", f"raft_{NID}.discarded.dat",
         f"raft_{NID}_100_40.dat.kept", f"{recovered}/raft_{NID}_0000000001.log",
-        f"pyraft-files/raft_{NID}_1700000000.dat",
+        f"pyraft-files/raft_{NID}_1700000000.dat", f"raft_{NID}.load.tmp",
+        f"raft_{NID}.recover/raft_{NID}_100_40.dat",
     ]  # fmt: skip
     others = [
         f"before-shop-v2-x-{NID}.dat", "raft_x.discarded.dat", f"raft_{NID}_100_40.dat",
-        "pyraft-files/raft_x_1700000000.dat", "pyraft-files", recovered,
+        "pyraft-files/raft_x_1700000000.dat", "pyraft-files", recovered, f"raft_{NID}.recover",
     ]  # fmt: skip
     files = {f"{FOLDER}/{name}": b"x" for name in own + others}
     for disk, is_done in power_cuts(lambda disk: delete_leftovers(disk, FOLDER, NID), files):
