@@ -164,6 +164,19 @@ def test_without_syncs_a_new_vote_is_synced_all_the_same() -> None:
 
 
 @pytest.mark.from_source
+@pytest.mark.parametrize("fsync", [EVERYSEC, NEVER])
+def test_a_vote_in_a_known_term_is_synced_before_it_is_reported(fsync: str) -> None:
+    async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
+        for vote in "", "n2":
+            heard.clear()
+            disk.submit(job_of(HardState(5, vote, 0), [], 0, lambda: heard.append(wal.calls[-1])))
+            await until(lambda: heard)
+            assert heard == [("sync",)]
+
+    run(test, fsync)
+
+
+@pytest.mark.from_source
 def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "REST_SECONDS", 0.01)
 

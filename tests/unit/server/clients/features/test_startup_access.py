@@ -55,6 +55,23 @@ def test_strangers_get_nothing_while_a_node_catches_up(tmp_path, folder):
         assert stranger.ask("auth op pw", "get salary") == ["OK", "1"]
 
 
+def test_a_replay_of_a_time_without_a_password_lets_no_stranger_in(tmp_path):
+    log = FakeLog()
+    with running(tmp_path / "member", log) as node, node.client() as client:
+        assert client.ask("set salary 1", "acl setuser default >pw") == ["OK", "OK"]
+        first_part = log.records[:]
+        for rules in "nopass", ">pw":  # the same again, so that the rules look unchanged
+            assert client.ask(f"acl setuser default {rules}") == "OK"
+    catch_up = withhold(log, FOLLOWER)
+    log.records = first_part
+    with running(tmp_path / "new", log) as node:
+        eventually(lambda: not node.store.databases.users.lets_in)
+        with node.client() as stranger:
+            assert codes(stranger.ask("get salary", "set salary 2")) <= {"-LOADING", "-NOAUTH"}
+            catch_up(node)
+            assert codes(stranger.ask(*FORBIDDEN)) == {"-NOAUTH"}
+
+
 def test_operators_can_inspect_a_node_that_finds_no_majority(tmp_path):
     log = locked_log(tmp_path)
     catch_up = withhold(log, CUT_OFF)
