@@ -518,6 +518,14 @@ class Settings:
         changes=True,
         default="valkey",
     )
+    export_partial: bool = _setting(
+        "--export-partial",
+        "let an RDB export leave out the keys that Redis cannot hold",
+        _yes_no,
+        "export-partial",
+        changes=True,
+        default=False,
+    )
     clients_max: int = _setting(
         "--maxclients N",
         "maximum number of clients on this node. It needs as many open files, plus 128; the "

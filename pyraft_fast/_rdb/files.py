@@ -22,7 +22,8 @@ from pyraft_fast.errors import BadPayload
 
 NAMES: Final = (b"REDIS", b"VALKEY")
 HEAD_BYTES: Final = 9
-TEMPLATE: Final = 0xF2  # the lowest opcode; smaller bytes are value types
+BLESSED: Final = 0xF1  # the lowest opcode; smaller bytes are value types
+TEMPLATE: Final = 0xF2
 SLOT_INFO, MODULE, IDLE, FREQUENCY, ABOUT, SIZES = 0xF4, 0xF7, 0xF8, 0xF9, 0xFA, 0xFB
 END_MS, END_SECONDS, DATABASE, END = 0xFC, 0xFD, 0xFE, 0xFF
 
@@ -65,7 +66,9 @@ def read_file(reader: RdbReader) -> Iterator[Entry]:
             read_template(reader)
         elif mark == KEY_METADATA and head.startswith(b"REDIS"):  # Valkey uses it otherwise
             skip_key_metadata(reader)
-        elif mark < TEMPLATE:
+        elif mark == BLESSED and head.startswith(b"REDIS"):
+            pass  # it protects the next key from eviction, and has no operand
+        elif mark < BLESSED:
             name = reader.text()
             value = read_in_dialect(reader, mark, version)
             yield Key(database, name, end_ms, value, reader.trouble)

@@ -33,8 +33,8 @@ def _text(data: bytes, at: int, size: int) -> str:
     return data[at : at + size].decode("utf-8", "surrogateescape")
 
 
-def listpack(data: bytes) -> list[str]:
-    """The elements of a listpack."""
+def listpack(data: bytes, is_legacy: bool = False) -> list[str]:
+    """The elements of a listpack. With `is_legacy`, a short length field is not recognized."""
     if not data:
         return []
     end, at = len(data) - 1, 6
@@ -67,7 +67,11 @@ def listpack(data: bytes) -> list[str]:
             at += 1 + WIDTHS[first]
         else:
             raise BadPayload("a listpack has an unknown element")
-        at += length_bytes(at - start)
+        size = at - start
+        # Some releases of Redis and Valkey leave out the 0 that begins these two length fields.
+        if (size == 16383 or size == 2097151) and at < end and data[at] and not is_legacy:
+            size -= 1
+        at += length_bytes(size)
     if at != end or _uint(data, 4, 2) not in (len(found), COUNT_UNKNOWN):
         raise BadPayload("a listpack has the wrong number of elements")
     return found

@@ -41,20 +41,20 @@ def dump_value(value: Value, shift_ms: int = 0) -> bytes:
     return seal([write_value(value, shift_ms)])
 
 
-def restore_value(data: bytes, shift_ms: int = 0) -> Value:
-    """Decode a payload.
+def restore_value(data: bytes, shift_ms: int = 0, is_legacy: bool = False) -> Value:
+    """Decode a payload. `RdbReader` explains `is_legacy`.
 
     Raises BadPayload if it is malformed. Raises CommandError if the version or checksum is wrong,
     or if the value is not supported.
     """
-    reader = RdbReader(_opened(data))
+    reader = RdbReader(_opened(data), None, is_legacy)
     value = _read_body(reader, version_of(data), shift_ms)
     if not reader.is_over:
         raise BadPayload("something follows its end")
     return value
 
 
-def split_typed(data: bytes) -> tuple[Value | None, bytes] | None:
+def split_typed(data: bytes, is_legacy: bool) -> tuple[Value | None, bytes] | None:
     """The flat form and the typed part of a record, or None for any other payload.
 
     Raises like `restore_value`.
@@ -62,7 +62,7 @@ def split_typed(data: bytes) -> tuple[Value | None, bytes] | None:
     if TYPED_MARK not in data:
         return None
     content = _opened(data)
-    reader = RdbReader(content)
+    reader = RdbReader(content, None, is_legacy)
     flat = None if content.startswith(TYPED_MARK) else _read_body(reader, version_of(data), 0)
     if not content.startswith(TYPED_MARK, reader.place):  # the mark was part of the value
         return None

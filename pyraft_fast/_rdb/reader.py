@@ -13,6 +13,7 @@ from typing import Final
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB, VALUE_BYTES_MAX
 from pyraft_fast._native._rdb import unpack
+from pyraft_fast._rdb.packed import listpack
 from pyraft_fast.errors import BadPayload
 
 PIECE_BYTES: Final = MIB  # read from a file at a time
@@ -24,9 +25,12 @@ class RdbReader:
 
     A valid but unsupported value, such as an overlong string, is skipped, and `trouble` gives the
     reason. The next value can still be read.
+
+    With `is_legacy`, values are read as release 0.11 read them, for the replay of its RESTOREs.
     """
 
-    def __init__(self, data: bytes, more: More | None = None) -> None:
+    def __init__(self, data: bytes, more: More | None = None, is_legacy: bool = False) -> None:
+        self.is_legacy = is_legacy
         self._data = data
         self._at = 0
         self._more = more
@@ -133,6 +137,10 @@ class RdbReader:
                 self._at = end
                 return data[at + 1 : end].decode("utf-8", "surrogateescape")
         return self.blob().decode("utf-8", "surrogateescape")
+
+    def listpack(self) -> list[str]:
+        """Read a string that holds a listpack, and return its elements. Raises BadPayload."""
+        return listpack(self.blob(), self.is_legacy)
 
     def _has_space(self, size: int) -> bool:
         if size > BULK_BYTES_MAX:

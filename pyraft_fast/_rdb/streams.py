@@ -57,7 +57,7 @@ def read_stream(reader: RdbReader, version: int, shift_ms: int) -> list[Any]:
         packed = reader.blob()
         if packed and len(first) != 16:
             raise BadPayload("a stream has an id of the wrong length")
-        if packed and (block := _read_block(first, listpack(packed))):
+        if packed and (block := _read_block(first, listpack(packed, reader.is_legacy))):
             blocks.append(block)
     size = reader.length()
     last = reader.length(), reader.length()

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._rdb.hashes import ExpiringFields
-from pyraft_fast._rdb.packed import intset, listpack, ziplist, zipmap
+from pyraft_fast._rdb.packed import intset, ziplist, zipmap
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._rdb.streams import read_stream
 from pyraft_fast.errors import BadPayload
@@ -19,6 +19,7 @@ PLAIN_NODE, PACKED_NODE = 1, 2  # a quicklist node holds one long string, or a l
 MODULE: Final = "it has a module's data type"
 
 EXPIRING_FORMS: Final = (22, 24, 25)  # hashes that have fields with deadlines
+LEGACY_FORM_MAX: Final = 32  # the last type that release 0.11 knows
 
 Value = tuple[str, Any]  # its type, as TYPE names it, and its plain form
 
@@ -32,7 +33,7 @@ def read_value(reader: RdbReader, form: int, shift_ms: int = 0) -> Value:
     if form in _STREAMS:
         return STREAM, read_stream(reader, _STREAMS[form], shift_ms)
     known = _FORMS.get(form)
-    if known is None:
+    if known is None or (reader.is_legacy and form > LEGACY_FORM_MAX):
         raise BadPayload(f"a value has the unknown type {form}")
     kind, read = known
     plain = read(reader)
@@ -109,7 +110,7 @@ def _marked_nodes(reader: RdbReader) -> list[str]:
         if kind == PLAIN_NODE:
             found.append(reader.text())
         elif kind == PACKED_NODE:
-            found += listpack(reader.blob())
+            found += reader.listpack()
         else:
             raise BadPayload("a list has an unknown part")
     return found
@@ -157,7 +158,7 @@ def _ending_hash(reader: RdbReader) -> list[Any]:
 def _packed_ending_hash(reader: RdbReader) -> list[Any]:
     """Read the earliest deadline, then a listpack of field, value and deadline (0 for none)."""
     reader.take(8)
-    flat: list[Any] = listpack(reader.blob())
+    flat: list[Any] = reader.listpack()
     if len(flat) % 3:
         raise BadPayload("a value is missing")
     try:
@@ -169,7 +170,7 @@ def _packed_ending_hash(reader: RdbReader) -> list[Any]:
 
 def _inline_fields(reader: RdbReader) -> list[str]:
     """Read the field names of a template hash in a DUMP payload."""
-    return _texts(reader) if reader.length() else listpack(reader.blob())
+    return _texts(reader) if reader.length() else reader.listpack()
 
 
 def _template(reader: RdbReader, number: str) -> list[str]:
@@ -185,7 +186,7 @@ def _template_hash(reader: RdbReader, fields: list[str]) -> list[str]:
 
 def _packed_template_hash(reader: RdbReader, fields: list[str] | None) -> list[str]:
     """Read a listpack with a template id and the values. Without `fields`, look up that id."""
-    parts = listpack(reader.blob())
+    parts = reader.listpack()
     if not parts:
         return []
     names = _template(reader, parts[0]) if fields is None else fields
@@ -212,6 +213,34 @@ def _array(reader: RdbReader) -> str:
             reader.take(8)
         else:
             reader.blob()
+    return ""
+
+
+def _bitmap(reader: RdbReader) -> str:
+    """Skip a compressed bitmap: its length in bytes, then its Roaring encoding."""
+    reader.mark_unsupported("it is a compressed bitmap, a type that is not supported")
+    reader.length()
+    reader.blob()
+    return ""
+
+
+def _expiring_set(reader: RdbReader, is_packed: bool) -> str:
+    """Skip the earliest deadline, then a listpack, or else each member's deadline and name."""
+    reader.mark_unsupported("it is a set whose members expire, which is not supported")
+    reader.take(8)
+    if is_packed:
+        reader.blob()
+    else:
+        for _ in range(reader.length()):
+            reader.length()
+            reader.blob()
+    return ""
+
+
+def _rate_limiter(reader: RdbReader) -> str:
+    """Skip the one time that GCRA stores."""
+    reader.mark_unsupported("it is a rate limiter, a type that is not supported")
+    reader.length()
     return ""
 
 
@@ -261,10 +290,10 @@ _FORMS: Final[dict[int, tuple[str, Callable[[RdbReader], Any]]]] = {
     12: (SORTED_SET, lambda reader: _packed_scores(ziplist(reader.blob()))),
     13: (HASH, lambda reader: _even(ziplist(reader.blob()))),
     14: (LIST, _nodes),
-    16: (HASH, lambda reader: _even(listpack(reader.blob()))),
-    17: (SORTED_SET, lambda reader: _packed_scores(listpack(reader.blob()))),
+    16: (HASH, lambda reader: _even(reader.listpack())),
+    17: (SORTED_SET, lambda reader: _packed_scores(reader.listpack())),
     18: (LIST, _marked_nodes),
-    20: (SET, lambda reader: listpack(reader.blob())),
+    20: (SET, lambda reader: reader.listpack()),
     22: (HASH, _hash_of_valkey),  # Valkey 9; no Redis release writes this type
     24: (HASH, _ending_hash),  # 24 and 25: Redis 7.4
     25: (HASH, _packed_ending_hash),
@@ -274,4 +303,8 @@ _FORMS: Final[dict[int, tuple[str, Callable[[RdbReader], Any]]]] = {
     30: (HASH, lambda reader: _packed_template_hash(reader, None)),
     31: (HASH, lambda reader: _template_hash(reader, _inline_fields(reader))),
     32: (HASH, lambda reader: _template_hash(reader, _template(reader, str(reader.length())))),
+    33: (STRING, _bitmap),  # 33 to 36: Redis 8.12
+    34: (STRING, lambda reader: _expiring_set(reader, is_packed=True)),
+    35: (STRING, lambda reader: _expiring_set(reader, is_packed=False)),
+    36: (STRING, _rate_limiter),
 }

@@ -19,6 +19,7 @@ STDIN: Final = "-"
 TOP_BYTES: Final = 4096
 GZIP: Final = b"\x1f\x8b\x08"
 ZSTD: Final = b"\x28\xb5\x2f\xfd"
+VALKEY_STREAM: Final = b"VCS"  # a whole RDB file, as `rdbcompression lz4` writes it
 ARCHIVES: Final = {  # the offset and bytes of each signature
     "zip": (0, b"PK\x03\x04"), "bzip2": (0, b"BZh"), "xz": (0, b"\xfd7zXZ"),
     "tar": (256, b"\x00ustar"),
@@ -80,6 +81,11 @@ def unpacked(name: str) -> Iterator[str]:
         for kind, (offset, signature) in ARCHIVES.items():
             if top.startswith(signature, offset):
                 raise StorageError(f"{name} is a {kind} archive; unpack it first")
+        if top.startswith(VALKEY_STREAM):
+            raise StorageError(
+                f"{name} was compressed by Valkey, and cannot be read. Import from the running "
+                "server, with `pyraft-fast import redis://HOST:PORT --to ADDRESS`"
+            )
 
         path = f"{DESCRIPTORS}/{file.fileno()}"
         try:

@@ -78,12 +78,12 @@ class Behaviour:
         """The sparse encoding of a HyperLogLog, or None if it must be dense."""
         return encode_sparse(registers)
 
-    def value_in(self, payload: bytes, shift_ms: int) -> Value:
+    def value_in(self, payload: bytes, shift_ms: int, is_legacy: bool) -> Value:
         """Decode the payload of RESTORE. Raises BadPayload or CommandError.
 
         `shift_ms` is the store's, for converting the payload's times to the log's clock.
         """
-        return restore_value(payload, shift_ms)
+        return restore_value(payload, shift_ms, is_legacy)
 
     def libraries_in(self, payload: bytes, accepts_newer: bool = True) -> list[bytes]:
         """Decode the payload of FUNCTION RESTORE. Raises CommandError.

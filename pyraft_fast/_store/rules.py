@@ -182,6 +182,8 @@ BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
 HIDDEN_FROM_MACHINES: Final = 12  # a machine's write does not find expired keys in `node.data`
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
 FINAL_REPLIES: Final = 12  # output waits until a majority has confirmed a handler's outcome
+# RESTORE reads the short length fields of some listpacks, and names the types of Redis 8.12.
+LATER_RDB_FORMS: Final = 12
 WAL_FILES: Final = 12  # a node renames its `*.log` files to `*.wal`
 QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not told its error
 # A write handler that fails, or a script that is stopped, is undone. All that a handler stores is

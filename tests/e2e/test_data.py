@@ -162,10 +162,11 @@ def end_all(running: list[subprocess.Popen[bytes]]) -> None:
 def follow(words: list[str], node: Node, source: redis.Redis) -> None:
     """Changes must be copied while the import follows, and none may be missing at the switch."""
     pipes = dict.fromkeys(("stdout", "stderr"), subprocess.PIPE)
-    process = subprocess.Popen([*PRODUCT, *words], env=ENVIRONMENT, **pipes)
+    process = subprocess.Popen([*PRODUCT, *words], env=ENVIRONMENT, bufsize=0, **pipes)
     ours = node.client()
     before = source.get("text 7")
     try:
+        assert any(b"Press Ctrl-C" in line for line in process.stderr)  # the first round is over
         source.set("text 7", "new")
         source.rpush("more", 1)
         eventually(lambda: (ours.get("text 7"), ours.lrange("more", 0, -1)) == ("new", ["1"]))
@@ -198,7 +199,9 @@ def test_import_names_the_data_that_it_skips(
     assert "asks for a password: put it into REDISCLI_AUTH" in run(
         "import", url(source), *there, status=1
     )
-    run("import", url(source), *there, env=env)
+    assert "add --replace" in run("import", url(source), *there, status=1, env=env)
+    assert not node.client(password="sesame", db=1).exists("b")
+    run("import", url(source), *there, "--replace", env=env)
     assert ours.mget("a", "mine") == ["new", "1"]
     assert ours.fcall("f", 0) == 7
     assert node.client(password="sesame", db=1).get("b") == "1"

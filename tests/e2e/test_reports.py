@@ -257,7 +257,7 @@ def test_all_tools_take_a_bare_port_and_count_no_timers(tmp_path):
 
 def test_a_snapshot_is_refused_if_the_log_ends_before_its_time(node, client, folder):
     later = datetime.now(UTC) + timedelta(hours=1)
-    with pytest.raises(StorageError, match="log ends at .*out --until"):
+    with pytest.raises(StorageError, match=r"log ends at .*out --until"):
         open_snapshot(folder, Desk, until=later).__enter__()
 
 

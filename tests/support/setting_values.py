@@ -70,5 +70,5 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
 }
 SWITCHES = {
     "observer", "overwrite_peer", "accept_changes", "insecure", "tls_cluster",
-    "accept_unproven", "dedicated", "drill",
+    "accept_unproven", "dedicated", "drill", "export_partial",
 }  # fmt: skip

@@ -129,7 +129,8 @@ def rdb_entries(
 
     A key that Redis cannot hold has its `trouble` set. Other state, such as users, is skipped.
     A handler's key 7 becomes "7", unless `has_key(database, "7")` says that this name is taken.
-    With `keeps_records`, a value that Redis' format would change has the kind RECORD.
+    With `keeps_records`, a value that Redis' format would change has the kind RECORD, and a key
+    such as 7 has `trouble`, since its handler would not find it under the new name.
     """
     database: int | str = 0
     for key, code, plain, deadline in items:
@@ -143,6 +144,8 @@ def rdb_entries(
             if code == codes.STREAM:
                 codes.shift_clock(code, plain, shift_ms)
             try:
+                if not isinstance(key, str) and keeps_records:
+                    raise CommandError(f"only `restore` keeps a name of type {type(key).__name__}")
                 if not isinstance(key, str) and has_key(database, str(key)):
                     raise CommandError(
                         f"its name is of type {type(key).__name__}, and another key has it as text"
@@ -285,9 +288,10 @@ def _restored(store: Store, key: str, payload: bytes) -> object:
     """The value that a payload gives a key. Raises CommandError."""
     if store.level < rules.ANY_RDB_VERSION:
         refuse_unlisted(payload)
-    record = restore_record(payload) if store.level >= rules.TYPED_RECORDS else None
+    is_legacy = store.level < rules.LATER_RDB_FORMS
+    record = restore_record(payload, is_legacy) if store.level >= rules.TYPED_RECORDS else None
     if record is None:
-        return codes.thaw(*frozen(store.behaviour.value_in(payload, store.shift_ms)))
+        return codes.thaw(*frozen(store.behaviour.value_in(payload, store.shift_ms, is_legacy)))
     if record.continues:
         return _continued(store, store.find_for_write(key), record)
     return stored_value(record)

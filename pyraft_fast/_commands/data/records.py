@@ -83,9 +83,9 @@ def dump_record(record: TypedValue, flat: Value | None = None) -> bytes:
     return seal([b"" if flat is None else write_value(flat, 0), TYPED_MARK, typed])
 
 
-def restore_record(payload: bytes) -> TypedValue | None:
+def restore_record(payload: bytes, is_legacy: bool = False) -> TypedValue | None:
     """Decode a payload, or return None if it has no typed part. Raises like `restore_value`."""
-    found = split_typed(payload)
+    found = split_typed(payload, is_legacy)
     if found is None:
         return None
     flat, typed = found

@@ -64,9 +64,9 @@ class Level3(Level4):
         """LREM also takes -2**63."""
         return integer(word)
 
-    def value_in(self, payload: bytes, shift_ms: int) -> Value:
+    def value_in(self, payload: bytes, shift_ms: int, is_legacy: bool) -> Value:
         """RESTORE refuses a hash whose fields expire."""
-        value = super().value_in(payload, shift_ms)
+        value = super().value_in(payload, shift_ms, is_legacy)
         if isinstance(value[1], ExpiringFields):
             raise CommandError(
                 "Bad data format: it has fields with deadlines, which are not supported"
@@ -87,10 +87,10 @@ class Level2(Level3):
         """Every HyperLogLog is dense."""
         return None
 
-    def value_in(self, payload: bytes, shift_ms: int) -> Value:
+    def value_in(self, payload: bytes, shift_ms: int, is_legacy: bool) -> Value:
         """RESTORE refuses the payloads of newer Redis versions."""
         refuse_newer(payload)
-        return super().value_in(payload, shift_ms)
+        return super().value_in(payload, shift_ms, is_legacy)
 
     def libraries_in(self, payload: bytes, accepts_newer: bool = True) -> list[bytes]:
         """So does FUNCTION RESTORE."""

@@ -4,17 +4,19 @@ A remaining time would not do: it is out of date when it reaches the cluster, an
 every *round*, or pass of `import --follow` over the keys. An untouched key would look changed.
 """
 
+import re
 import time
 from typing import Any, Final
 
 from pyraft_fast._tools.data.source import ImportSource
 from pyraft_fast.client._threads import Client
-from pyraft_fast.errors import NoPerm, ReplyError
+from pyraft_fast.errors import CommandError, NoPerm, ReplyError
 
 NEVER: Final = 0  # the key has no deadline
 PERSISTENT, GONE = -1, -2  # replies of PTTL and PEXPIRETIME
 ATTEMPTS: Final = 5
-SKEW_MS_MAX: Final = 1000  # between source and cluster, before the user is warned
+SKEW_MS_MAX: Final = 1000  # between source and cluster
+HAS_DEADLINES: Final = re.compile(rb"(expires|subexpiry|volatile_items)=[1-9]")  # in INFO keyspace
 
 
 class Deadlines:
@@ -66,21 +68,23 @@ class Deadlines:
         return [ends[key] for key in keys]
 
 
-def clock_warning(source: ImportSource, cluster: Client) -> str:
-    """Return a warning if the two clocks clearly disagree, or else ""."""
+def check_clocks(source: ImportSource, cluster: Client) -> None:
+    """Raise CommandError if the source has deadlines, and the two clocks clearly disagree."""
+    if not HAS_DEADLINES.search(source.ask("INFO", "keyspace")):
+        return
     try:
         before = _time_ms(cluster.command("TIME"))
         (source_ms,) = map(_time_ms, source.ask_all([["TIME"]]))
         after = _time_ms(cluster.command("TIME"))
     except NoPerm:
-        return ""
+        return
 
     if not source_ms or before - SKEW_MS_MAX <= source_ms <= after + SKEW_MS_MAX:
-        return ""
+        return
     where, when = ("behind", "early") if source_ms < before else ("ahead of", "late")
-    return (
+    raise CommandError(
         f"the clock of {source.place} is {abs(source_ms - after) / 1000:.0f} s {where} the "
-        f"cluster's, so imported keys will expire that much too {when}"
+        f"cluster's, so imported keys would expire that much too {when}. Correct the clock first"
     )
 
 

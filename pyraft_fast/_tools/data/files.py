@@ -1,7 +1,8 @@
 """Imports RDB files, AOFs and backups. Nothing is sent until the whole input has been checked.
 
 An import cannot be undone, and a file's checksum is at its end. So we read an RDB file or a backup
-once to check it, and again to send its keys. An AOF is replayed in memory first (`scratch`).
+once to check it, and again to send its keys. An AOF is replayed in memory first (`scratch`). If the
+cluster has keys already, one more pass compares them.
 
 A file has a `name` for messages, and a `path` to read, which differs if it had to be unpacked.
 """
@@ -10,7 +11,9 @@ import os
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
-from functools import cache, partial
+from functools import partial
+from itertools import groupby
+from operator import attrgetter
 from typing import Any, BinaryIO, Final
 
 from pyraft_fast._base.limits import MIB
@@ -29,6 +32,7 @@ from pyraft_fast._store.agreement import read_agreement
 from pyraft_fast._store.script_limits import STOPPED
 from pyraft_fast._store.words import raw
 from pyraft_fast._tools.data import aof
+from pyraft_fast._tools.data.comparison import Incoming
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast._tools.data.target import ImportTarget
 from pyraft_fast.errors import BadPayload, DamagedFile, StorageError
@@ -42,6 +46,7 @@ HARMLESS_TAIL: Final = re.compile(rb"([0-9a-f]{40})?\s*")  # `redis-cli --rdb -`
 BOOKKEEPING: Final = (SESSIONS, ANSWERS, HASHES, repairs.RECORD, repairs.SUSPENDED, STOPPED)
 Show = Callable[[str, int, int], None]
 Warn = Callable[[str], None]
+Read = Callable[[str], Iterable[Entry]]  # makes a pass over the input, under the name of a step
 
 
 def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
@@ -60,7 +65,7 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
             elif top.startswith(NAMES):  # "REDIS" or "VALKEY"
                 _copy_rdb(first, path, target, show, warn)
             elif snapshot.MAGIC.encode() in top:
-                _copy_backup(path, target, show, warn)
+                _copy_backup(path, target, show)
             else:
                 what = "not an RDB file, an AOF or a backup" if top else "empty"
                 raise DamagedFile(f"{first} is {what}")
@@ -71,6 +76,22 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     if len(files) == 1 and (AOF_BASE in top or (parts.is_aof and ".base." in first)):
         reason = f"{first} is only the base of an AOF; import its whole folder to get later writes"
         target.refuse(0, "(increments)", reason)
+
+
+def _check(read: Read, databases: set[int], libraries: list[str], target: ImportTarget) -> None:
+    """Raise RaftException if the cluster lacks a database, or has values that must stay."""
+    target.check_databases(databases)
+    used = {database for database in databases if target.may_conflict(database)}
+    conflicts = _conflicts(read("comparing"), used, target) if used else ()
+    target.refuse_conflicts(conflicts, [*map(raw, libraries)])
+
+
+def _conflicts(entries: Iterable[Entry], used: set[int], target: ImportTarget) -> Iterator[str]:
+    keys = (key for key in entries if isinstance(key, Key) and not key.trouble)
+    for database, some in groupby(keys, attrgetter("database")):
+        if database in used:
+            incoming = (Incoming(key.name, key.end_ms or 0, key.value) for key in some)
+            yield from target.conflicts(database, incoming)
 
 
 def _send(entries: Iterable[Entry], target: ImportTarget) -> None:
@@ -87,27 +108,32 @@ def _send(entries: Iterable[Entry], target: ImportTarget) -> None:
     target.flush()
 
 
-def _counted(items: Iterable[Any], total: int, show: Show) -> Iterator[Any]:
+def _counted(items: Iterable[Any], total: int, step: str, show: Show) -> Iterator[Any]:
     for done, item in enumerate(items):
-        show("writing", done, total)
+        show(step, done, total)
         yield item
 
 
 def _copy_rdb(name: str, path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     with open_at_start(path) as file:
-        entries = _read_rdb(name, file, "checking", show)
-        databases = {entry.database for entry in entries if isinstance(entry, Key)}
+        read = partial(_read_rdb, name, file, show)
+        databases, libraries = set(), []
+        for entry in read("checking"):
+            if isinstance(entry, Key):
+                databases.add(entry.database)
+            else:
+                libraries.append(entry.code)
         tail = file.read(TOP_BYTES)
         if tail.startswith(aof.STARTS):  # it was the preamble of an AOF
             _copy_aof({name: path}, target, show, warn)
         elif HARMLESS_TAIL.fullmatch(tail):
-            target.check_databases(databases)
-            _send(_read_rdb(name, file, "writing", show), target)
+            _check(read, databases, libraries, target)
+            _send(read("writing"), target)
         else:
             raise DamagedFile(f"{name} is damaged: unknown data follow the end of the RDB")
 
 
-def _read_rdb(name: str, file: BinaryIO, step: str, show: Show) -> Iterator[Entry]:
+def _read_rdb(name: str, file: BinaryIO, show: Show, step: str) -> Iterator[Entry]:
     """Yield all entries, then verify the checksum and leave `file` positioned after it."""
     size = file.seek(0, os.SEEK_END)
     file.seek(0)
@@ -142,7 +168,7 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
         size, scratch.database = os.path.getsize(path), 0
         with open_at_start(path) as file:
             if read_top(path).startswith(NAMES):
-                for entry in _read_rdb(name, file, "loading", show):
+                for entry in _read_rdb(name, file, show, "loading"):
                     scratch.load(entry)
             try:
                 for words in aof.read_commands(file, name):
@@ -154,38 +180,37 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
                     raise
                 warn(f"{error}; it is ignored, as Redis would ignore it")
 
-    target.check_databases(scratch.databases())
-    _send(_counted(scratch.entries(), scratch.store.databases.count_keys(), show), target)
+    def read(step: str) -> Iterator[Entry]:
+        return _counted(scratch.entries(), scratch.store.databases.count_keys(), step, show)
+
+    libraries = [library.code for library in scratch.store.libraries.known.values()]
+    _check(read, set(scratch.databases()), libraries, target)
+    _send(read("writing"), target)
 
 
-def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
+def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
     """Import keys, scripts and functions. Only `restore` brings back users and machines."""
     meta = snapshot.verify_snapshot(path)
     # `rdb_entries` needs the shift to convert deadlines from the log's clock to the wall clock.
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
 
-    # The first pass lists the stores, the scripts, and the keys that are not strings, which a
-    # handler can create. `refuse_part` raises if the file has only one group's keys.
+    # The first pass lists the stores and the Lua code. `refuse_part` raises if the file has only
+    # one group's keys.
     stores: list[Any] = [0]
-    scripts, renamed = [], []
+    scripts, libraries = [], []
     for item in refuse_part(path, snapshot.read_items(path)):
         if item.code == codes.DATABASE:
             stores.append(item.key)
         elif item.code == codes.SCRIPT:
             scripts.append(item.value)
-        elif (
-            item.code not in codes.KEYLESS
-            and isinstance(stores[-1], int)
-            and not isinstance(item.key, str)
-        ):
-            renamed.append(item.key)
-    if renamed:
-        warn(
-            f"{len(renamed):,} keys are not text, and get new names: {renamed[0]!r:.60} becomes "
-            f"{str(renamed[0])!r:.60}. Only `restore` keeps such names"
-        )
+        elif item.code == codes.LIBRARY:
+            libraries.append(item.value[0])
 
-    target.check_databases(store for store in stores if isinstance(store, int))
+    def read(step: str) -> Iterator[Entry]:
+        items = _counted(snapshot.read_items(path), meta.keys, step, show)
+        return rdb_entries(items, shift_ms, keeps_records=True)
+
+    _check(read, {store for store in stores if isinstance(store, int)}, libraries, target)
     for store in stores:
         if isinstance(store, str) and store not in BOOKKEEPING:
             what = "users" if store == USERS else "the state of machines"
@@ -194,22 +219,4 @@ def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> Non
     for client in target.each_group(0):
         for script in scripts:
             client.command("SCRIPT", "LOAD", script)
-    items = _counted(snapshot.read_items(path), meta.keys, show)
-
-    # A key such as 1 becomes "1", and is refused if the backup has that name too. We read all names
-    # only when that question comes up. `keeps_records` preserves the Python types inside a
-    # handler's values, which Redis' format would turn into text.
-    all_keys = cache(partial(_read_keys, path))
-    _send(rdb_entries(items, shift_ms, lambda *key: key in all_keys(), keeps_records=True), target)
-
-
-def _read_keys(path: str) -> set[tuple[object, object]]:
-    """Return all keys of a backup, as pairs of database and key."""
-    keys: set[tuple[object, object]] = set()
-    database: object = 0
-    for item in snapshot.read_items(path):
-        if item.code == codes.DATABASE:
-            database = item.key
-        elif item.code != codes.ABSENT and item.code not in codes.KEYLESS:
-            keys.add((database, item.key))
-    return keys
+    _send(read("writing"), target)

@@ -26,7 +26,7 @@ from pyraft_fast._tools.data.connection_flags import (
     read_password,
     with_hosts,
 )
-from pyraft_fast._tools.data.deadlines import clock_warning
+from pyraft_fast._tools.data.deadlines import check_clocks
 from pyraft_fast._tools.data.files import copy_file
 from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast._tools.data.rounds import Copier, RoundTotals, UncopiedKeys
@@ -40,14 +40,10 @@ PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took long
 POLL_SECONDS: Final = 0.05
 DELETE_DELAY_SECONDS: Final = 5  # time to press Ctrl-C before --delete removes anything
 EXAMPLES_SHOWN: Final = 3
-PREFER_BACKUP: Final = (
-    "the source is pyraft-fast: if it has handlers, import a backup of it instead. Its Redis port "
-    "hides keys that hold None, and below level 9 it turns the values in records into text"
-)
 DESCRIPTION: Final = """\
 Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
-Valkey, an RDB file, an AOF file or folder, or a backup. It unpacks gzip and zstd. Keys with the
-same name are replaced, and all other keys are kept. From a ZooKeeper, it copies the tree.
+Valkey, an RDB file, an AOF file or folder, or a backup. It unpacks gzip and zstd. If the cluster
+has another value for any of the keys, nothing is imported. From a ZooKeeper, it copies the tree.
 """
 EPILOG: Final = """\
   pyraft-fast import redis://10.0.0.9:6379 --to 10.0.0.1:5010
@@ -85,7 +81,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
         raise ConfigError("--follow and --delete do not work with a ZooKeeper as the source")
 
     options = client_options(args.to, args)
-    target = ImportTarget(read_cluster(args.to), options)
+    target = ImportTarget(read_cluster(args.to), options, args.replace or args.delete)
     progress = ProgressLine(sys.stderr or out)
     with explained(), progress, Outages(args.to, options, progress.warn), target:
         if is_zookeeper:
@@ -99,10 +95,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             named = read_url(args.source)
             password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
             with ImportSource(named._replace(password=password)) as source:
-                if warning := clock_warning(source, target.client(0)):
-                    progress.warn(warning)
-                if source.is_pyraft_fast():
-                    progress.warn(PREFER_BACKUP)
+                check_clocks(source, target.client(0))
                 removed = _copy_server(source, target, args, progress)
         else:
             removed = 0
@@ -124,12 +117,15 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--to", required=True, type=with_hosts, metavar="ADDRESS", help=ADDRESS_HELP
     )
+    parser.add_argument(
+        "--replace", action="store_true", help="overwrite keys and functions of the same names"
+    )
     parser.add_argument("--follow", action="store_true", help="keep copying changes until Ctrl-C")
     parser.add_argument(
         "--delete",
         action="store_true",
-        help="remove keys that a source server lacks, in the databases that it uses; keys of other "
-        "masters of a Redis Cluster are kept",
+        help="like --replace, and remove keys that a source server lacks, in the databases that it "
+        "uses; keys of other masters of a Redis Cluster are kept",
     )
     parser.add_argument(
         "--source-password-file",
@@ -168,6 +164,7 @@ def _copy_server(
         progress.show(f"{done:,} of {total:,} keys", done, total)
 
     copier = Copier(source, target, on_progress)
+    copier.check()
     removed = _round(copier, progress, args.follow)[0].removed
     if args.delete:
         removed += _remove_others(copier.find_others(), target, progress)
@@ -181,7 +178,7 @@ def _copy_server(
     while not is_last:
         cutover.wait(max(PAUSE_SECONDS, seconds))
         is_last = cutover.is_asked  # the final round must start after Ctrl-C to see every write
-        count, seconds = _round(copier, progress, True)
+        count, seconds = _round(copier, progress, True, is_last)
         removed += count.removed
     return removed
 
@@ -207,13 +204,15 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
     return len(others.absent)
 
 
-def _round(copier: Copier, progress: ProgressLine, follows: bool) -> tuple[RoundTotals, float]:
+def _round(
+    copier: Copier, progress: ProgressLine, follows: bool, is_last: bool = False
+) -> tuple[RoundTotals, float]:
     """Run one round and print its totals. Return them, and the seconds that it took.
 
     Unless it `follows`, the totals are printed only on a terminal.
     """
     began = time.monotonic()
-    count = copier.round()
+    count = copier.round(is_last)
     seconds = time.monotonic() - began
     progress.print_line(
         f"{time.strftime('%H:%M:%S')}  {count.keys:,} keys checked, {count.sent:,} written, "

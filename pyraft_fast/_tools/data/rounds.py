@@ -4,18 +4,27 @@ An application can keep writing to its Redis while `import --follow` repeats the
 that begins after the last write leaves the cluster with the same data.
 
 Each round reads every key of the source. It sends the keys whose deadline or DUMP checksum has
-changed since the previous round, and removes those that have disappeared.
+changed since the previous round, and removes those that have disappeared. The last round also
+reads the cluster's keys, and sends those again that something else has changed or evicted.
 
 A key is removed only if the source answers EXISTS with 0. SCAN alone proves nothing: a master of a
 Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
 """
 
+import contextlib
 import re
-from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final, NamedTuple, cast
 
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._rdb.payload import CHECK_BYTES, FOOTER_BYTES, restore_libraries, seal
+from pyraft_fast._rdb.payload import (
+    CHECK_BYTES,
+    FOOTER_BYTES,
+    dump_libraries,
+    restore_libraries,
+    seal,
+)
+from pyraft_fast._tools.data.comparison import Found, Incoming, compare, libraries_by_name
 from pyraft_fast._tools.data.deadlines import GONE, Deadlines
 from pyraft_fast._tools.data.source import ImportSource
 from pyraft_fast._tools.data.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, ImportTarget
@@ -26,8 +35,6 @@ PIPELINE_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
 # If only the deadline of a larger value has changed, we send just that. It takes a round trip of
 # its own, so small values are simply sent again with the next batch.
 RESENT_BYTES_MAX: Final = 4096
-# Finds the name in a library's first line, as in "#!lua name=mylib".
-LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
 
 
 class RoundTotals(NamedTuple):
@@ -85,7 +92,33 @@ class Copier:
         self._pipeline_keys = PIPELINE_KEYS_MAX // 10  # start small, since values may be large
         self._sent = 0
 
-    def round(self) -> RoundTotals:
+    def check(self) -> None:
+        """Raise RaftException if the first round would replace values that must stay."""
+        databases = self._databases()
+        self._target.check_databases(databases)
+        (payload,) = self._source.ask_all([["FUNCTION", "DUMP"]])
+        libraries = []
+        if isinstance(payload, bytes):
+            with contextlib.suppress(CommandError):  # the round lists it
+                libraries = _libraries_in(payload)
+        self._target.refuse_conflicts(self._conflicts(databases), libraries)
+
+    def _conflicts(self, databases: Iterable[int]) -> Iterator[str]:
+        for database in filter(self._target.may_conflict, databases):
+            self._select(database)
+            for keys in self._keys():
+                # Reading only the keys that both sides have keeps this quick.
+                counts = self._target.client(database).batch([["EXISTS", key] for key in keys])
+                shared = [key for key, count in zip(keys, counts, strict=True) if count != 0]
+                for some in self._pipelines(shared):
+                    incoming = [
+                        Incoming(key, end_ms, payload)
+                        for key, end_ms, payload in self._read(some)
+                        if isinstance(payload, bytes) and isinstance(end_ms, int) and end_ms != GONE
+                    ]
+                    yield from self._target.conflicts(database, incoming)
+
+    def round(self, is_last: bool = False) -> RoundTotals:
         """Copy the source's current state. Raises RaftException."""
         databases = self._databases()
         self._target.check_databases(databases)
@@ -98,13 +131,15 @@ class Copier:
             before, now = self._seen.get(database, SentKeys()), SentKeys()
             for keys in self._keys():
                 fresh = [key for key in keys if key not in now.checksums]  # SCAN can repeat keys
-                while fresh:
-                    some, fresh = fresh[: self._pipeline_keys], fresh[self._pipeline_keys :]
-                    self._copy(database, some, before, now)
+                for some in self._pipelines(fresh):
+                    unchanged = self._copy(database, some, before, now)
+                    if is_last:
+                        self._repair(database, unchanged)
                     done += len(some)
                     self._on_progress(done, total)
             removed += self._remove_vanished(database, before, now)
             self._seen[database] = now
+            self._refuse_hidden(database, now)
 
         self._copy_functions()
         self._target.flush()
@@ -122,6 +157,8 @@ class Copier:
         """
         removed = 0
         for key, answer in self._exist(list(before.checksums)):
+            if answer == 0 and (database, key) in self._target.foreign:
+                continue
             if answer == 0:
                 self._target.send(database, ["DEL", key])
                 removed += 1
@@ -131,6 +168,17 @@ class Copier:
                 if isinstance(answer, ReplyError):
                     self._target.refuse(database, key, f"the source answers {answer}")
         return removed
+
+    def _refuse_hidden(self, database: int, seen: SentKeys) -> None:
+        """List the keys in which a handler has stored None. Only DBSIZE and KEYS find those."""
+        source = self._source
+        if not source.is_pyraft_fast() or source.ask("DBSIZE") <= len(seen.checksums):
+            return
+        unseen = [key for key in map(_text, source.ask("KEYS", "*")) if key not in seen.checksums]
+        if absent := {key for key, count in self._exist(unseen) if count == 0}:
+            # Ask again, since a key may simply have been deleted in between.
+            for key in absent.intersection(map(_text, source.ask("KEYS", "*"))):
+                self._target.refuse(database, key, "it holds None; import a backup instead")
 
     def _exist(self, keys: list[str]) -> Iterator[tuple[str, Any]]:
         """Yield each key with the source's answer to EXISTS, which may be an error."""
@@ -174,16 +222,36 @@ class Copier:
         cursor = b"0"
         while True:
             cursor, keys = self._source.ask("SCAN", cursor, "COUNT", SCAN_COUNT)
-            yield list(dict.fromkeys(_text(key) for key in keys))
+            if keys:
+                yield list(dict.fromkeys(_text(key) for key in keys))
             if cursor == b"0":
                 return
 
-    def _copy(self, database: int, keys: list[str], before: SentKeys, now: SentKeys) -> None:
-        """Send the keys that have changed, and record all that still exist."""
+    def _pipelines(self, keys: list[str]) -> Iterator[list[str]]:
+        while keys:
+            some, keys = keys[: self._pipeline_keys], keys[self._pipeline_keys :]
+            yield some
+
+    def _read(self, keys: list[str]) -> Iterable[tuple[str, Any, Any]]:
+        """Return each key with its deadline and its reply to DUMP. Both may be errors."""
         deadlines = self._deadlines.read(keys)
         payloads = self._source.ask_all([["DUMP", key] for key in keys])
-        target, nbytes = self._target, 0
-        for key, end_ms, payload in zip(keys, deadlines, payloads, strict=True):
+
+        # Size the next pipeline for values like these. It at most doubles, since they may differ.
+        nbytes = sum(len(payload) for payload in payloads if isinstance(payload, bytes))
+        fits = PIPELINE_BYTES * len(keys) // max(nbytes, 1)
+        self._pipeline_keys = max(1, min(PIPELINE_KEYS_MAX, 2 * self._pipeline_keys, fits))
+        return zip(keys, deadlines, payloads, strict=True)
+
+    def _copy(
+        self, database: int, keys: list[str], before: SentKeys, now: SentKeys
+    ) -> list[Incoming]:
+        """Send the keys that have changed, and return the values that were not sent.
+
+        Record all keys that still exist.
+        """
+        target, unchanged = self._target, []
+        for key, end_ms, payload in self._read(keys):
             if isinstance(payload, ReplyError) or isinstance(end_ms, ReplyError):
                 # A key that we have copied stays in `before`, so that `_remove_vanished` keeps
                 # track of it. Otherwise we would miss its deletion in a later round.
@@ -199,23 +267,31 @@ class Copier:
                 continue
 
             # A payload of DUMP ends with a checksum of the value.
-            nbytes += len(payload)
             checksum = int.from_bytes(payload[-CHECK_BYTES:], "little")
             now.record(key, checksum, end_ms)
             # We record a key before the cluster has answered. If it was refused, the cluster may
             # lack the value in spite of an equal checksum, so we send it again.
             has_value = old_checksum == checksum and (database, key) not in target.refusals
             if has_value and end_ms == old_end_ms:
+                unchanged.append(Incoming(key, end_ms, payload))
                 continue
 
             self._sent += 1
             is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
-            if not (is_renewable and target.renew(database, key, end_ms)):
-                target.put_payload(database, key, end_ms, payload)
+            if is_renewable and target.renew(database, key, end_ms):
+                unchanged.append(Incoming(key, end_ms, payload))
+            else:
+                is_own = old_checksum is not None and (database, key) not in target.foreign
+                target.put_payload(database, key, end_ms, payload, is_own)
+        return unchanged
 
-        # Size the next pipeline for values like these. It at most doubles, since they may differ.
-        fits = PIPELINE_BYTES * len(keys) // max(nbytes, 1)
-        self._pipeline_keys = max(1, min(PIPELINE_KEYS_MAX, 2 * self._pipeline_keys, fits))
+    def _repair(self, database: int, keys: list[Incoming]) -> None:
+        """Send those of the copied keys again that the cluster no longer has as they were sent."""
+        found = compare(self._target.client(database), keys)
+        for (key, end_ms, payload), state in zip(keys, found, strict=True):
+            if state is not Found.SAME:
+                self._sent += 1
+                self._target.put_payload(database, key, end_ms, cast(bytes, payload), is_own=True)
 
     def _copy_functions(self) -> None:
         """Copy the function libraries (Redis 7 and later), and remove those that have gone."""
@@ -226,22 +302,18 @@ class Copier:
             return
         self._functions = payload
 
-        body = payload[:-FOOTER_BYTES]
-
-        # The footer has an RDB version, which may be too new for the cluster, and a checksum.
-        # `seal` adds a new footer with version 10, that of Redis 7.0, which our nodes read.
-        sealed = seal([body])
         try:
-            names = _library_names(sealed) if body else set()
+            codes = _libraries_in(payload)
         except CommandError as error:
             self._target.refuse(0, FUNCTIONS, str(error))
             return
+        names = set(libraries_by_name(codes))
         # Deletions come first, since a function may have moved to another library.
         for name in sorted(self._libraries - names):
             self._target.remove_library(name)
         self._libraries = names
-        if body:
-            self._target.put_functions(sealed)
+        if codes:
+            self._target.put_functions(dump_libraries(codes))
 
     def _has_libraries(self) -> bool:
         """Whether the source has function libraries. INFO tells even if FUNCTION DUMP is denied."""
@@ -249,10 +321,11 @@ class Copier:
         return re.search(rb"number_of_libraries:[1-9]", info) is not None
 
 
-def _library_names(payload: bytes) -> set[str]:
-    """The names of the libraries in a reply of FUNCTION DUMP. Raises CommandError."""
-    found = (LIBRARY_NAME.match(code) for code in restore_libraries(payload))
-    return {match[1].decode() for match in found if match}
+def _libraries_in(payload: bytes) -> list[bytes]:
+    """The source code of the libraries in a reply of FUNCTION DUMP. Raises CommandError."""
+    # The footer's RDB version may be too new, so `seal` replaces it with that of Redis 7.0.
+    body = payload[:-FOOTER_BYTES]
+    return restore_libraries(seal([body])) if body else []
 
 
 def _is_elsewhere(answer: Any) -> bool:

@@ -1,8 +1,12 @@
 """Writes imported keys to the cluster, and keeps a list of those that failed.
 
-Most keys become one `RESTORE ... REPLACE` with an absolute deadline. That is idempotent, so it can
-go in a pipelined batch, part of which a leader change may repeat. A large collection would block
-the nodes, so it is built in `pieces` under a temporary name, its *staging key*, and then renamed.
+Most keys become one RESTORE with an absolute deadline. That is idempotent, so it can go in a
+pipelined batch, part of which a leader change may repeat. A large collection would block the nodes,
+so it is built in `pieces` under a temporary name, its *staging key*, and then renamed.
+
+Without `--replace`, an import changes only the keys that it has written itself. `refuse_conflicts`
+stops it before its first write, because an old file would also bring deleted keys back. A key that
+a client creates after that check is kept, and listed.
 
 The time that RESTORE takes depends on how many strings and numbers a value has. The counts named
 `words` measure that: a hash of three fields has six, as many as it would add to an HSET.
@@ -13,14 +17,14 @@ of its own.
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator
-from itertools import count
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import batched, count, islice
 from typing import Any, Final
 
 from pyraft_fast._base.limits import COMMAND_BYTES_MAX, KIB, MIB
 from pyraft_fast._base.refusals import is_missing_key, is_missing_library, is_stale_stream_id
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.data.records import RECORD, dump_record, restore_record
+from pyraft_fast._commands.data.records import RECORD, dump_record
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._output.progress import size_of
 from pyraft_fast._rdb.payload import (
@@ -28,10 +32,16 @@ from pyraft_fast._rdb.payload import (
     dump_value,
     is_newer,
     restore_libraries,
-    restore_value,
 )
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
+from pyraft_fast._tools.data.comparison import (
+    Found,
+    Incoming,
+    compare,
+    decoded,
+    differing_libraries,
+)
 from pyraft_fast._tools.data.pieces import (
     STAGING_MS,
     counting_command,
@@ -42,7 +52,7 @@ from pyraft_fast._tools.data.pieces import (
 )
 from pyraft_fast.client._base import OneCluster
 from pyraft_fast.client._batches import Batches
-from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
+from pyraft_fast.errors import BusyKey, CommandError, NoPerm, OutOfMemory, RaftException
 
 BATCH_BYTES: Final = MIB
 BATCH_COMMANDS: Final = 1000
@@ -53,13 +63,16 @@ FUNCTIONS: Final = "(functions)"  # stands in for a key in the list of refusals
 STAGING_SUFFIX: Final = ":pyraft-fast-import"
 BUILD_ATTEMPTS: Final = 3
 SCAN_COUNT: Final = 1000
+COMPARED_KEYS: Final = 100  # in one batch, all of whose values are in memory twice
+CONFLICTS_SHOWN: Final = 3
 
 
 class ImportTarget:
     """Collects keys and sends them in batches. `options` are passed to `Client`."""
 
-    def __init__(self, members: str, options: dict[str, Any]) -> None:
+    def __init__(self, members: str, options: dict[str, Any], replaces: bool = False) -> None:
         self._members = members
+        self._replaces = replaces
         self._options = options
         self._cluster = OneCluster()
         self._clients: dict[int, Batches] = {}
@@ -67,6 +80,7 @@ class ImportTarget:
         self._waiting_bytes = self._waiting_words = 0
         self._database = 0  # the database of the queued commands
         self.refusals: dict[tuple[int, str], str] = {}  # reasons, by database and key
+        self.foreign: set[tuple[int, str]] = set()  # refused because the cluster has its own value
         self.taken = 0  # how many keys were written
 
     def __enter__(self) -> ImportTarget:
@@ -110,18 +124,45 @@ class ImportTarget:
         except CommandError as error:
             raise CommandError(f"cannot import into database {highest}: {error}") from None
 
-    def put(self, database: int, key: str, end_ms: int, value: Value) -> None:
-        """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
+    def may_conflict(self, database: int) -> bool:
+        """Whether a database has keys that the import must not replace."""
+        return not self._replaces and any(self.scan(database))
+
+    def conflicts(self, database: int, keys: Iterable[Incoming]) -> Iterator[str]:
+        """Yield the names of the keys for which the cluster has another value or deadline."""
+        for some in batched(keys, COMPARED_KEYS, strict=False):
+            for incoming, found in zip(some, compare(self.client(database), some), strict=True):
+                if found is Found.DIFFERENT:
+                    yield incoming.key
+
+    def refuse_conflicts(self, conflicts: Iterable[str], libraries: Sequence[bytes]) -> None:
+        """Raise CommandError if there are `conflicts`, or other libraries of the same names."""
+        shown = [f"{key!r:.60}" for key in islice(conflicts, CONFLICTS_SHOWN)]
+        if not self._replaces:
+            shown += [f"library {name}" for name in differing_libraries(self.client(0), libraries)]
+        if shown:
+            raise CommandError(
+                "nothing was imported, because the cluster has other values than the source, as "
+                f"for {', '.join(shown[:CONFLICTS_SHOWN])}. To overwrite them, add --replace"
+            )
+
+    def put(self, database: int, key: str, end_ms: int, value: Value, is_own: bool = False) -> None:
+        """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none.
+
+        `is_own` says that this import has written the key before.
+        """
         words = words_in(value)
         is_indivisible = not counting_command(value)  # it is no collection
         if is_indivisible or words <= thresholds.imported_words_max:
             payload = dump_record(value[1]) if value[0] == RECORD else dump_value(value)
             if is_indivisible or len(payload) <= WHOLE_BYTES_MAX:
-                self._restore(database, key, end_ms, payload, words)
+                self._restore(database, key, end_ms, payload, words, is_own)
                 return
-        self._put_in_pieces(database, key, end_ms, value)
+        self._put_in_pieces(database, key, end_ms, value, is_own)
 
-    def put_payload(self, database: int, key: str, end_ms: int, payload: bytes) -> None:
+    def put_payload(
+        self, database: int, key: str, end_ms: int, payload: bytes, is_own: bool = False
+    ) -> None:
         """Like `put`, for a reply of DUMP.
 
         Strings and small values are passed on as they are. Others are decoded, because they may
@@ -131,21 +172,23 @@ class ImportTarget:
         if (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
             # Without decoding, we assume a word for every two bytes. This only sizes the batch.
             estimated_words = 1 if is_string else len(payload) // 2
-            self._restore(database, key, end_ms, payload, estimated_words)
+            self._restore(database, key, end_ms, payload, estimated_words, is_own)
         else:
             try:
-                record = restore_record(payload)
-                value = restore_value(payload) if record is None else (RECORD, record)
+                value = decoded(payload)
             except CommandError as error:
                 self.refuse(database, key, str(error))
             else:
-                self.put(database, key, end_ms, value)
+                self.put(database, key, end_ms, value, is_own)
 
-    def _restore(self, database: int, key: str, end_ms: int, payload: bytes, words: int) -> None:
+    def _restore(
+        self, database: int, key: str, end_ms: int, payload: bytes, words: int, is_own: bool
+    ) -> None:
         if len(payload) + len(key) > PAYLOAD_BYTES_MAX:
             self.refuse(database, key, f"a value of {size_of(len(payload))} is too large")
             return
-        self.send(database, ["RESTORE", key, end_ms, payload, "REPLACE", "ABSTTL"])
+        options = ["REPLACE"] if is_own or self._replaces else []
+        self.send(database, ["RESTORE", key, end_ms, payload, *options, "ABSTTL"])
         self._waiting_bytes += len(payload)
         self._waiting_words += words
 
@@ -177,11 +220,25 @@ class ImportTarget:
             return
 
         answers = self.client(self._database).batch(waiting)
+        existing = []
         for command, answer in zip(waiting, answers, strict=True):
-            if isinstance(answer, RaftException):
+            if isinstance(answer, BusyKey):
+                existing.append(Incoming(*command[1:4]))
+            elif isinstance(answer, RaftException):
                 self.refuse(self._database, command[1], str(answer))
             else:
                 self._record_success(self._database, command[1], command[0] != "DEL")
+        self._settle(self._database, existing)
+
+    def _settle(self, database: int, existing: list[Incoming]) -> None:
+        """Record the keys that were there already, perhaps from our own first attempt."""
+        different = set(self.conflicts(database, existing))
+        for key, _, _ in existing:
+            if key in different:
+                self.foreign.add((database, key))
+                self.refuse(database, key, "the cluster has another value; --replace overwrites it")
+            else:
+                self._record_success(database, key)
 
     def refuse(self, database: int, key: str, reason: str) -> None:
         self.refusals[database, key] = reason
@@ -191,6 +248,7 @@ class ImportTarget:
         self.taken += is_set
         if self.refusals:  # it may have been refused in an earlier round
             self.refusals.pop((database, key), None)
+            self.foreign.discard((database, key))
 
     def put_functions(self, payload: bytes) -> None:
         """Load function libraries, keeping those with other names."""
@@ -213,7 +271,9 @@ class ImportTarget:
             if not is_missing_library(error):
                 self.refuse(0, FUNCTIONS, str(error))
 
-    def _put_in_pieces(self, database: int, key: str, end_ms: int, value: Value) -> None:
+    def _put_in_pieces(
+        self, database: int, key: str, end_ms: int, value: Value, is_own: bool
+    ) -> None:
         """Build a value under a staging key and rename it, so that readers never see half of it."""
         self.flush()
         client, staging = self.client(database), key + STAGING_SUFFIX
@@ -223,6 +283,7 @@ class ImportTarget:
 
         # A deadline in the past, of the key or of all its fields, removes the staging key at once.
         may_be_gone = bool(end_ms)
+        replaces, is_taken = is_own or self._replaces, False
         try:
             if not any(_build(client, staging, value) for _ in range(BUILD_ATTEMPTS)):
                 raise CommandError("the cluster did not keep all of its elements")
@@ -238,16 +299,21 @@ class ImportTarget:
                     if isinstance(reply, RaftException):
                         raise reply
             try:
-                client.command("RENAME", staging, key)
+                is_taken = client.command("RENAME" if replaces else "RENAMENX", staging, key) == 0
             except CommandError as error:
                 if not may_be_gone or not is_missing_key(error):
                     raise
-                client.command("DEL", key)  # the deadline has already passed
+                if replaces:
+                    client.command("DEL", key)  # the deadline has already passed
         except (CommandError, NoPerm, OutOfMemory) as error:
             client.batch([["DEL", staging]])
             self.refuse(database, key, str(error))
         else:
-            self._record_success(database, key)
+            if is_taken:
+                client.command("DEL", staging)
+                self._settle(database, [Incoming(key, end_ms, value)])
+            else:
+                self._record_success(database, key)
 
 
 def _build(client: Batches, key: str, value: Value) -> bool:

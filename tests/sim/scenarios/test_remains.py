@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast import Machine, Timers, write
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._config.address import parse_address
 from pyraft_fast._tools.data import purge
 from pyraft_fast.errors import RaftException
 from tests.sim.cluster import Cluster
@@ -57,9 +58,9 @@ def run_tool(cluster: Cluster, meanwhile: Any = lambda: None) -> str:
         patch.setattr(purge, "ask", ask)
         patch.setattr(purge, "ask_any", lambda named, name: (first, ask(named, first, name)))
         patch.setattr(purge, "time", SimpleNamespace(monotonic=lambda: cluster.now, sleep=sleep))
-        first = cluster.nodes[0].addr
+        first = parse_address(cluster.nodes[0].addr)
         try:
-            assert purge.run([first, "--yes"], io.StringIO()) == 0
+            assert purge.run([str(first), "--yes"], io.StringIO()) == 0
         except RaftException as error:
             return str(error)
     files = (file for node in cluster.nodes for file in node.disk.copy().items())

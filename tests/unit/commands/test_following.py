@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._tools.data.deadlines import Deadlines, clock_warning
+from pyraft_fast._tools.data.deadlines import Deadlines, check_clocks
 from pyraft_fast._tools.data.rounds import Copier
 from pyraft_fast._tools.data.source import ImportSource, read_url
+from pyraft_fast.errors import CommandError
 from tests.unit.rdb.local import LocalTarget
-from tests.unit.server.fake import running
+from tests.unit.server.fake import FakeLog, running
 
 
 @pytest.fixture(params=["+pexpiretime", "-pexpiretime"], ids=["redis 7", "redis 6"])
@@ -48,19 +49,29 @@ def test_every_change_of_a_deadline_arrives(source: ImportSource, size: int) -> 
     assert target.run("pttl", "k") == -1
 
 
-def test_clocks_that_disagree_are_reported(source: ImportSource) -> None:
+def test_clocks_that_disagree_are_refused_if_keys_expire(source: ImportSource) -> None:
     ahead: Any = SimpleNamespace(command=lambda name: [int(source.ask(name)[0]) + 7200, 0])
     same: Any = SimpleNamespace(command=source.ask)
-    assert "too early" in clock_warning(source, ahead)
-    assert not clock_warning(source, same)
+    source.ask("set", "k", "v")
+    check_clocks(source, ahead)
+    source.ask("expire", "k", 1000)
+    check_clocks(source, same)
+    with pytest.raises(CommandError, match="too early"):
+        check_clocks(source, ahead)
 
 
-def test_only_our_own_nodes_count_as_pyraft_fast(source: ImportSource, tmp_path: Path) -> None:
+def test_a_key_that_holds_none_is_listed(source: ImportSource, tmp_path: Path) -> None:
+    def fill(node: Any, words: list[str]) -> bool:
+        node.data.update(nothing=None, something="x")
+        return True
+
     assert not source.is_pyraft_fast()
-    with running(tmp_path) as node:
-        url = f"redis://127.0.0.1:{node.engine.where.port}"
-        with ImportSource(read_url(url)) as ours:
-            assert ours.is_pyraft_fast()
+    with running(tmp_path, FakeLog()) as node, node.client() as client:
+        node.worker.handler["fill"] = [fill, "we", 0, 0]
+        assert client.ask("fill") == "OK"
+        with ImportSource(read_url(f"redis://127.0.0.1:{node.engine.where.port}")) as ours:
+            Copier(ours, target := LocalTarget(), lambda done, total: None).round()
+    assert ([*target.refusals], target.taken) == ([(0, "nothing")], 1)
 
 
 def test_functions_that_the_user_may_not_read_are_listed(

@@ -42,9 +42,9 @@ class LocalClient:
 class LocalTarget(ImportTarget):
     """At level 2, since imports must also work for clusters of release 0.2."""
 
-    def __init__(self) -> None:
-        super().__init__("", {})
-        self.node = FakeNode()
+    def __init__(self, node: FakeNode | None = None, replaces: bool = False) -> None:
+        super().__init__("", {}, replaces)
+        self.node = node or FakeNode()
         self.node.store.agree(Agreement(level=2))
         self.run = self.node.run
         self.sent: list[list[str]] = []

@@ -1,13 +1,15 @@
 """The types of RDB versions from 13 on."""
 
+from pathlib import Path
+
 import pytest
 
 from pyraft_fast._native._rdb import encode_elements
 from pyraft_fast._rdb.payload import restore_value
 from pyraft_fast._store.agreement import Agreement
-from pyraft_fast._store.rules import ANY_RDB_VERSION
+from pyraft_fast._store.rules import ANY_RDB_VERSION, LATER_RDB_FORMS
 from pyraft_fast._store.words import raw, text
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, StorageError
 from tests.support.twins.rdb_twin import encode_listpack
 from tests.unit.commands.dumps import sealed
 from tests.unit.rdb.files import entries, named
@@ -119,3 +121,51 @@ def test_a_future_version_is_restored_only_once_all_nodes_can(words: tuple[str, 
         node.run(*words)
     node.store.agree(Agreement(level=ANY_RDB_VERSION))
     assert node.run(*words) == "OK"
+
+
+def list_with(size: int, length_field: bytes) -> bytes:
+    """A list whose first element takes `size` bytes in its listpack, followed by "Y"."""
+    elements = b"\xf0" + (size - 5).to_bytes(4, "little") + b"x" * (size - 5) + length_field
+    elements += b"\x81Y\x02\xff"
+    listpack = (6 + len(elements)).to_bytes(4, "little") + b"\x02\x00" + elements
+    return b"\x12\x01\x02" + encode_elements([text(listpack)])
+
+
+@pytest.mark.parametrize("start", [b"", b"\x00"], ids=["short", "long"])
+@pytest.mark.parametrize(("size", "rest"), [(16383, b"\xff"), (2097151, b"\xff\xff")])
+def test_both_forms_of_a_length_field_are_read(size: int, rest: bytes, start: bytes) -> None:
+    body = list_with(size, start + (b"\xff" if start else b"\x7f") + rest)
+    (key,) = entries(named("k", body) + b"\xff", piece=1 << 22)
+    assert key.value == ("list", ["x" * (size - 5), "Y"])
+
+
+@pytest.mark.parametrize(
+    ("level", "second", "error"),
+    [(LATER_RDB_FORMS - 1, "89", "Bad data format$"), (LATER_RDB_FORMS, "Y", "rate limiter")],
+)
+def test_an_old_restore_is_replayed_as_it_ran(level: int, second: str, error: str) -> None:
+    node = LocalTarget().node
+    node.store.agree(Agreement(level=level))
+    node.run("restore", "k", "0", sealed(list_with(16383, b"\x7f\xff"), 14))
+    assert node.run("lindex", "k", "1") == second
+    with pytest.raises(CommandError, match=error):
+        node.run("restore", "other", "0", sealed(b"\x24\x01", 17))
+
+
+def test_the_types_of_redis_8_12_are_skipped_by_name() -> None:
+    end_ms = (4 * 10**12).to_bytes(8, "little")
+    values = {
+        "bitmap": b"\x21\x00\x08" + bytes(8),
+        "members expire": b"\x22" + end_ms + packed("a", 4 * 10**12),
+        "set whose": b"\x23" + end_ms + b"\x02\x01\x01a\x00\x01b",
+        "rate limiter": b"\x24\x81" + end_ms,
+    }
+    body = b"".join(map(named, values, values.values())) + b"\xf1" + named("blessed", STRING)
+    *skipped, kept = entries(body + b"\xff", b"REDIS0017")
+    assert [key.name for key in skipped if key.name in key.trouble] == [*values]
+    assert (kept.value, kept.trouble) == (("string", "hello"), "")
+
+
+def test_a_file_that_valkey_has_compressed_is_refused_with_advice(tmp_path: Path) -> None:
+    with pytest.raises(StorageError, match="import redis://"):
+        LocalTarget().load(tmp_path / "dump.rdb", b"VCS\x01\x01\x00\x01\x04\x22\x4d\x18")

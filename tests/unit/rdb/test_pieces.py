@@ -35,7 +35,7 @@ def test_the_pieces_make_the_same_value(kind: str) -> None:
 
 @pytest.mark.parametrize(("end_ms", "ttl"), [(START_MS + 7, 7), (START_MS - 7, -2)])
 def test_the_deadline_is_kept(end_ms: int, ttl: int) -> None:
-    target = LocalTarget()
+    target = LocalTarget(replaces=True)
     target.run("set", "key", "old")
     target.put(0, "key", end_ms, ("hash", VALUES["hash"]))
     assert (target.run("pttl", "key"), target.refusals) == (ttl, {})
@@ -90,7 +90,7 @@ def test_a_refused_rename_is_reported_and_keeps_the_old_value(monkeypatch: Any) 
             raise CommandError("refused")
         return command(client, *words)
 
-    target, command = LocalTarget(), LocalClient.command
+    target, command = LocalTarget(replaces=True), LocalClient.command
     monkeypatch.setattr(LocalClient, "command", refuse_rename)
     target.run("set", "key", "old")
     target.put(0, "key", START_MS + 7, ("hash", VALUES["hash"]))

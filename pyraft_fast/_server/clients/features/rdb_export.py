@@ -5,23 +5,25 @@ reads them. The length is not known in advance, so the file is framed as in Redi
 replication: `$EOF:<marker>`, the file, and the marker again. If the child fails, the marker is
 missing and the client reports an error. No stream of writes follows, so replicas are turned away.
 
-The protocol has no place for a warning, so the node logs which keys Redis cannot hold.
+The protocol has no place for a warning. So the child first looks for keys that Redis cannot hold,
+and sends an error in place of the file if it finds any.
 """
 
-import mmap
 import os
 import secrets
 import threading
 from collections.abc import Iterable, Iterator
 from functools import partial
+from itertools import islice
 from typing import BinaryIO, Final, cast
 
 from pyraft_fast._base.limits import BACKUPS_MAX, KIB
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
+from pyraft_fast._native._resp import encode
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._rdb.files import Entry, RdbLibrary, write_file
+from pyraft_fast._rdb.files import Entry, Key, write_file
 from pyraft_fast._runtime.fork import detach
 from pyraft_fast._runtime.forked_child import ForkedChild, open_pipe
 from pyraft_fast._server.clients.connections.connection import Connection, connections_of
@@ -40,8 +42,7 @@ logger = get_logger(__name__)
 
 COMMANDS: Final = Commands("server")
 PIECE_BYTES: Final = 64 * KIB
-WARNING_BYTES_MAX: Final = 16 * KIB
-KEYS_SHOWN: Final = 10
+KEYS_SHOWN: Final = 5
 POLL_SECONDS: Final = 0.01  # while the client is not reading
 # A child without progress for this long is taken to hang. That must be longer than IDLE_SECONDS,
 # for which a client may stop reading, because the child makes no progress then either.
@@ -84,7 +85,6 @@ class Export(ParkedReply):
         self._loop = connection.front.loop
         self._child: ForkedChild[BinaryIO] | None = None
         self._watch: StallWatch | None = None
-        self._warning = mmap.mmap(-1, WARNING_BYTES_MAX)  # the child writes it, as one line
 
         # Only the wait for current data matters here, not the answer of the read.
         read = Call(["raft.clock"], 0, Future())
@@ -102,7 +102,7 @@ class Export(ParkedReply):
             return
 
         settings = cast(AdminHost, front.host).settings
-        write = partial(_write, front.host.store, settings.export_format, self._warning)
+        write = partial(_write, front.host.store, settings.export_format, settings.export_partial)
         try:
             with front.host.data_lock:
                 self._child = ForkedChild(write, open_pipe(PIECE_BYTES))
@@ -154,46 +154,46 @@ class Export(ParkedReply):
             # Closing waits for the child to exit. For a large process, that would block the loop.
             threading.Thread(target=self._child.close, daemon=True).start()
 
-        if warning := self._warning.readline().rstrip(b"\0\n"):
-            logger.warning("%s", warning.decode(errors="replace"))
-        self._warning.close()
         self._connection.close()
 
 
-def _supported(entries: Iterable[Entry], warning: mmap.mmap) -> Iterator[Entry]:
-    """Yield the entries that Redis can hold. Describe the others' `trouble` in `warning`."""
-    count = 0
-    examples = []
-    for entry in entries:
-        if isinstance(entry, RdbLibrary) or not entry.trouble:
-            yield entry
-            continue
-        count += 1
-        if count <= KEYS_SHOWN:
-            examples.append(f"{entry.name!r:.128} in database {entry.database} ({entry.trouble})")
-    if count:
-        rest = f" and {count - KEYS_SHOWN} more" if count > KEYS_SHOWN else ""
-        warning.write(
-            f"an RDB export lacks the keys that Redis cannot hold: {', '.join(examples)}{rest}. "
-            "`pyraft-fast backup` saves all keys\n".encode()
-        )
-
-
-def _write(store: Store, form: str, warning: mmap.mmap, file: BinaryIO) -> int:
-    """In the child: write the framed file to the pipe, and return the exit status.
-
-    If the node dies, the next write fails, which ends the child too.
-    """
-    detach(file.fileno())  # close all other inherited files
-    marker = secrets.token_hex(20).encode()  # Redis expects 40 characters
-    entries = rdb_entries(
+def _entries(store: Store) -> Iterator[Entry]:
+    return rdb_entries(
         store.dump_items(),
         store.shift_ms,  # converts deadlines from the log's clock to the wall clock
         # A program's key 7 is exported as "7", unless this finds that name taken.
         lambda number, key: key in store.databases.enter(number).data,
     )
-    supported = _supported(entries, warning)
 
+
+def _refusal(entries: Iterable[Entry]) -> CommandError | None:
+    """The error that names some of the keys that Redis cannot hold, if there are any."""
+    unfit = (key for key in entries if isinstance(key, Key) and key.trouble)
+    examples = [
+        f"{key.name!a:.100} in database {key.database} ({key.trouble})"
+        for key in islice(unfit, KEYS_SHOWN)
+    ]
+    if not examples:
+        return None
+    return CommandError(
+        f"Redis cannot hold some keys, such as {', '.join(examples)}. `pyraft-fast backup` saves "
+        "all keys. To export only the others, send CONFIG SET export-partial yes to this node"
+    )
+
+
+def _write(store: Store, form: str, is_partial: bool, file: BinaryIO) -> int:
+    """In the child: write the framed file or a refusal to the pipe, and return the exit status.
+
+    If the node dies, the next write fails, which ends the child too.
+    """
+    detach(file.fileno())  # close all other inherited files
+    if not is_partial and (refusal := _refusal(_entries(store))):
+        file.write(encode(refusal, 2))
+        file.flush()
+        return 0
+
+    supported = (one for one in _entries(store) if not (isinstance(one, Key) and one.trouble))
+    marker = secrets.token_hex(20).encode()  # Redis expects 40 characters
     file.write(b"$EOF:%s\r\n" % marker)
     # Redis and Valkey read the same format, unless some hash fields have a time to live.
     must_choose = any(database.fields.deadlines_ms() for database in store.databases.selectable())

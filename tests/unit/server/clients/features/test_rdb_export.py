@@ -1,14 +1,17 @@
-"""An export names every key that it leaves out."""
+"""An export leaves out keys only if it is told to."""
 
+import re
 from unittest.mock import MagicMock
 
 import pytest
 
 from pyraft_fast._commands.data.dump import rdb_entries
+from pyraft_fast._rdb.files import read_file
+from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._store import codes
 from pyraft_fast._store.types import ExpiringHash, RedisSet
 from pyraft_fast._tools.data.files import copy_file
-from tests.unit.server.fake import FakeLog, eventually, running
+from tests.unit.server.fake import FakeLog, running
 
 LEFT_OUT = {"record": {"note": None}, "pair": (1, 2), "empty": {}, "nothing": None, 7: "number"}
 EXPORTED = {"7": "text", 8: "number", "plain": {"price": 1.5}}
@@ -27,12 +30,16 @@ def node(tmp_path):
         yield node
 
 
-def test_the_node_logs_what_an_rdb_file_lacks(node, caplog) -> None:
+def test_an_export_fails_for_keys_that_redis_cannot_hold(node) -> None:
     with node.client() as client:
+        refusal = client.ask("SYNC")
+    assert refusal.startswith("-ERR") and all(f"'{key}' in database" in refusal for key in LEFT_OUT)
+
+    with node.client() as client:
+        assert client.ask(re.search(r"CONFIG SET \S+ yes", refusal)[0]) == "OK"
         client.send("SYNC")
-        eventually(lambda: "an RDB export lacks" in caplog.text)
-    assert all(f"'{key}' in database 0" in caplog.text for key in LEFT_OUT)
-    assert caplog.text.count("in database 0") == len(LEFT_OUT)
+        _, _, data = client.file.read().partition(b"\r\n")
+    assert [key.name for key in read_file(RdbReader(data))] == [*map(str, EXPORTED)]
 
 
 @pytest.mark.parametrize("name", [1, b"1"])
@@ -53,12 +60,10 @@ def test_an_export_does_not_merge_names_that_differ_only_in_type(make, name) -> 
     assert sorted(different.value[1]) == ["1", "2"]
 
 
-def test_importing_a_backup_keeps_records_and_tells_of_renamed_keys(node, tmp_path) -> None:
+def test_importing_a_backup_keeps_records_and_lists_keys_that_are_not_text(node, tmp_path) -> None:
     path, target = str(tmp_path / "today.backup"), MagicMock()
     node.engine.requests.checkpoint(path).get(20)
-    warnings = []
-    copy_file(path, target, lambda *_: None, warnings.append)
-    assert [call.args[1] for call in target.refuse.call_args_list] == ["7"]
-    kept = [str(key) for key in {**LEFT_OUT, **EXPORTED} if key != 7]
+    copy_file(path, target, lambda *_: None, pytest.fail)
+    assert [call.args[1] for call in target.refuse.call_args_list] == ["7", "8"]
+    kept = [key for key in {**LEFT_OUT, **EXPORTED} if isinstance(key, str)]
     assert [call.args[1] for call in target.put.call_args_list] == kept
-    assert "2 keys are not text" in warnings[0]
