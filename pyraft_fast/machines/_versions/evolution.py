@@ -97,6 +97,8 @@ class Evolution:
         self, loss: Loss, gone: list[str], added: list[str], new: Type
     ) -> None:
         """Note `loss` as a loss or a doubt, if the `added` alternatives do not make up for it."""
+        # Whole Decimals are stored as ints, which the earlier release can read.
+        is_fraction = (gone, added) == (["int"], ["Decimal"])
         if "int" in gone and new.keys() & {"float", "Decimal"}:
             gone.remove("int")
             if "float" in new:
@@ -107,7 +109,7 @@ class Evolution:
             advice = "give the enum a member for each stored text"
             self.doubts.append(loss._replace(cause=Cause.NO_MEMBER, advice=advice))
         elif added and not gone:
-            self.notes[loss.path] = f"can be {' | '.join(added)}"
+            self.notes[loss.path] = f"can be {'a fraction' if is_fraction else ' | '.join(added)}"
         if gone:
             is_only = len(gone) == len(added) == 1
             advice = renamed_class_advice(gone[0], added[0] if added else "", is_only)
