@@ -116,6 +116,7 @@ def test_an_old_default_that_is_no_member_gives_way():
         (int | None, Decimal | None, -3, Decimal(-3)),
         (list[int], tuple[Decimal, ...], [1, 2], (Decimal(1), Decimal(2))),
         (str, State, "paid", State.PAID),
+        (dict[str, int], frozendict[str, int], {"a": 1}, frozendict(a=1)),
     ],
 )
 @pytest.mark.parametrize("is_field", [False, True])
