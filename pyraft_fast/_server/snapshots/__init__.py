@@ -12,8 +12,8 @@ file format. A snapshot is made in four steps:
 4. Only then does the snapshot count. The scheduler tells consensus, which may delete old segments.
 
 `loader.py` loads a snapshot, `backups.py` lets clients download one, and `purge.py` replaces all
-older files with one. All of this runs in the serving loop's thread, except for the child and the
-threads that verify or copy a file.
+older files with one. `remains.py` lists what may still quote deleted data. All of this runs in the
+serving loop's thread, except for the child and the threads that verify or copy a file.
 
 Two rules apply to the child:
 

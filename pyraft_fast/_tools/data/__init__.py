@@ -33,6 +33,7 @@ The modules
       rounds            copies a running server, which `source` and `deadlines` read
       files             copies a file; `aof`, `aof_rewrite` and `scratch` turn an AOF into keys
       target            writes the keys to the cluster, large ones in `pieces`
+      comparison        finds the keys for which the cluster has other values
 
     rebalance           the command, which moves slots between groups
 
