@@ -14,8 +14,12 @@
 # A machine's write runs on one node, ahead of the log. That node reserves its moment, and the entry
 # with the results tells the others. A read sees the latest moment, so nothing stored is in its
 # future. A handler that is logged meanwhile cannot know of the reservation, and may get the same
-# moment, or a later one than the write behind it. So a connection's write to a machine waits until
-# its handlers are answered.
+# moment, or a later one than the write behind it. Three rules keep a connection's moments in order:
+#
+# - Its write to a machine waits for its handlers, and for its reads in earlier batches.
+# - A read in the same batch sees at most the moment of that write (`set_limit`).
+# - Inside a transaction nothing can wait, so the write reserves a moment that is a little ahead of
+#   the clock (`set_floor`). Its entry counts only if it is logged before that time.
 #
 # Moments are on the log's clock, which never goes back. Callers add the wall clock's shift.
 
@@ -32,7 +36,9 @@ cdef class Moments:
     cdef public bint is_on  # the agreement level has moments
     cdef readonly long long latest_us
     cdef long long entry_us
-    cdef long long reserved_us  # the latest that this node has given to a machine's write
+    cdef readonly long long reserved_us  # the latest that this node has given to a machine's write
+    cdef long long floor_us
+    cdef long long limit_us
 
     def begin_entry(self, long long time_ms, /):
         """An entry with this time is about to be applied."""
@@ -45,14 +51,25 @@ cdef class Moments:
 
     def now_us(self, long long now_ms, /):
         """The moment of the running command, given the store's time."""
-        return max(now_ms * 1000, self.latest_us)
+        cdef long long moment_us = max(now_ms * 1000, self.latest_us)
+        return min(moment_us, self.limit_us) if self.limit_us else moment_us
 
     def reserve(self, long long now_ms, /):
         """Return a new moment for a write that only this node runs."""
         if not self.is_on:
             return now_ms * 1000
-        self.reserved_us = max(now_ms * 1000, self.latest_us + 1, self.reserved_us + 1)
+        self.reserved_us = max(
+            now_ms * 1000, self.latest_us + 1, self.reserved_us + 1, self.floor_us
+        )
         return self.reserved_us
+
+    def set_floor(self, long long floor_us, /):
+        """Let `reserve` return no earlier moment. 0 ends that."""
+        self.floor_us = floor_us
+
+    def set_limit(self, long long limit_us, /):
+        """Let a read see no later moment. 0 ends that."""
+        self.limit_us = limit_us
 
     def unlogged_us(self, /):
         """The latest reserved moment, or 0 if the log has already passed it."""

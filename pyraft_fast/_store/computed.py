@@ -56,7 +56,9 @@ class ResultHeader(NamedTuple):
     results: bytes = b""  # msgpack: the result of each call, by its position in the entry
     # Of a change set: each batch's incarnation, start, number and count of calls.
     batches: Sequence[Sequence[int]] = ()
-    moment_us: int = 0  # no call has seen a later time; 0 if the log has passed all that they saw
+    # No call has seen a later time, except inside an EXEC. 0 if the log has passed all of them.
+    moment_us: int = 0
+    moments: bytes = b""  # msgpack: the time that each call has seen, by its position
 
     @property
     def is_handoff(self) -> bool:
@@ -73,10 +75,10 @@ class ResultHeader(NamedTuple):
 
     def encode(self) -> bytes:
         """Encode the header as the first command of an entry's payload."""
-        # Older releases do not know the last two fields, so those are left out when they are empty.
+        # Older releases do not know the last three fields, so those are left out if they are empty.
         fields = list(self)
-        if not self.moment_us:
-            fields = fields[:-1] if self.batches else fields[:-2]
+        if not self.moments:
+            del fields[-1 if self.moment_us else -2 if self.batches else -3 :]
         return system_command([COMPUTED, *fields])
 
 

@@ -85,11 +85,16 @@ cdef class Applier:
     @cython.locals(elsewhere=dict)
     cdef prefetch(self, list commands, store)
     cdef _apply(self, list commands, Py_ssize_t done, dict known)
-    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, requester=Requester, read=PiggybackedRead)
+    @cython.locals(
+        position=Py_ssize_t, total=Py_ssize_t, requester=Requester, read=PiggybackedRead,
+        limits=dict
+    )
     cdef Py_ssize_t _answer(
         self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known,
         ChangeSet change_set
     ) except -1
+    @cython.locals(at=Py_ssize_t, read=PiggybackedRead)
+    cdef dict _time_limits(self, list ops, Py_ssize_t first, Py_ssize_t position)
     cdef _answer_from_change_set(self, ChangeSet change_set, words)
     @cython.locals(is_own=bint)
     cdef list _own(

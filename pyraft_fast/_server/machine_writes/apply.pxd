@@ -17,13 +17,16 @@ cdef class ResultApplier:
     cdef readonly Sessions sessions
     cdef object _store, _find_errors, _on_skipped, _state, _parts, _entry_id
     cdef ChangeSet _change_set
-    cdef dict _results, _errors
+    cdef bytes _packed_moments
+    cdef dict _moments, _results, _errors
     cdef Py_ssize_t _stored_count, _expected_count
 
     cdef read_header(self, record, commands)
     cdef judge(self, header, Header head, once)
     cpdef bint is_valid(self, header, Header head) except -1
     cdef ChangeSet begin(self, header)
+    cdef dict moments(self)
+    cdef bint has_moments(self) except -1
     cdef bint has_result(self, position) except -1
     @cython.locals(result=LoggedResult, lacks_changes=bint, keeps_types=bint)
     cpdef answer(self, position, words, bint is_awaited)

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.machine_call import source_of
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._native._entry import HEADER_SIZE, CommandDecoder, Header
+from pyraft_fast._native._entry import HEADER_SIZE, CommandDecoder, Header, unpackb
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._server.machine_writes.change_set import ChangeSet
 from pyraft_fast._server.writes.sessions import STALE, Sessions
@@ -71,6 +71,8 @@ class ResultApplier:
 
         self._entry_id = b""
         self._change_set: ChangeSet | None = None  # from `judge` until `begin`
+        self._packed_moments = b""
+        self._moments: dict[int, int] | None = None
 
         # For a mixed entry: its results by position, and the number of calls with changes.
         self._results: dict[int, LoggedResult] = {}
@@ -160,10 +162,20 @@ class ResultApplier:
 
         if self._parts.data:
             self._parts.flush()
+        self._packed_moments = header.moments
         if header.moment_us:
             self._store.moments.observe(header.moment_us)
         self._entry_id = self._state[ID] = header.id
         return change_set
+
+    def moments(self) -> dict[int, int]:
+        """The times that the calls of the current entry have seen, by position."""
+        if self._moments is None:
+            self._moments = unpackb(self._packed_moments) if self._packed_moments else {}
+        return self._moments
+
+    def has_moments(self) -> bool:
+        return len(self._packed_moments) > 0
 
     def has_result(self, position: int) -> bool:
         """Whether a mixed entry is being applied, and has a result for the command there."""
@@ -186,6 +198,8 @@ class ResultApplier:
         if lacks_changes or get_untracked(self._state, ID) != self._entry_id:
             raise not_executed(words)
 
+        if self._packed_moments:
+            self._store.moments.observe(self.moments().get(position, 0))
         self.executor.apply(words, result)
         if result.changes:
             self._stored_count += 1
@@ -208,6 +222,8 @@ class ResultApplier:
         self._errors = {}
         self._stored_count = 0
         self._expected_count = 0
+        self._packed_moments = b""
+        self._moments = None
 
     def _encoded_results(self, header: ResultHeader) -> bytes:
         if not header.parts:

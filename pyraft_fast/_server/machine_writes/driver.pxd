@@ -45,9 +45,11 @@ cdef class MachineWriteDriver:
     @cython.locals(
         execution=Execution, supervisor=CallSupervisor, index=Py_ssize_t, slice_end=double,
         term=cython.ulonglong, began_ns=cython.longlong, result=Result, write=NumberedWrite,
-        is_repeat_or_refused=bint, was_on_trial=bint
+        is_repeat_or_refused=bint, was_on_trial=bint, logs_moments=bint
     )
     cdef _run_calls(self, PendingEntry entry)
+    @cython.locals(execution=Execution)
+    cdef _lead_clock(self, PendingEntry entry)
     cdef NumberedWrite _first_attempt(self, PendingEntry entry, envelope)
     cdef bint _needs_newer_node(self, PendingEntry entry) except -1
     @cython.locals(stopwatch=Stopwatch, times=Times)

@@ -36,10 +36,15 @@ from pyraft_fast._server.machine_writes.entry import (
 )
 from pyraft_fast._server.machine_writes.handoff import NEWER_NODE, SENDER, THIS_NODE, Handoff
 from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
-from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
+from pyraft_fast._server.machine_writes.routing import (
+    INSIDE_BITS,
+    Calls,
+    NumberedBatch,
+    batch_to_execute,
+)
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
-from pyraft_fast._store import ttl_pause
+from pyraft_fast._store import rules, ttl_pause
 from pyraft_fast._store.agreement import LEVEL_MIN, unpinned
 from pyraft_fast._store.computed import MakeFailure, ResultHeader, count_parts
 from pyraft_fast.errors import RaftException
@@ -49,6 +54,8 @@ logger = get_logger(__name__)
 SLICE_SECONDS: Final = 0.01  # after this time, the sockets are polled before another batch starts
 BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where stopping costs more
 BREAK_SECONDS: Final = 0.005  # a break after such a slice lets the waiting reads be confirmed
+LEAD_MS: Final = 2  # how far the moments of a transaction's calls are ahead of the clock
+LEAD_MS_MAX: Final = 256  # the lead doubles each time that the entry has come too late
 TRIAL_POLL_SECONDS: Final = 0.02  # how often we ask for the verdict on a suspect call
 
 
@@ -312,6 +319,8 @@ class MachineWriteDriver:
         slice_end = self._monotonic() + BATCH_SLICE_SECONDS
         term = supervisor.term()
         is_alone = partial(self._is_alone, entry)
+        moments = self._store.moments
+        logs_moments = self._store.level >= rules.CALL_MOMENTS
 
         while not execution.is_finished():
             index = execution.next_index
@@ -323,8 +332,12 @@ class MachineWriteDriver:
                 execution.skip_call()
                 continue
 
+            reserved_us = moments.reserved_us
+            until_ms = self._lead_clock(entry) if entry.has_watched_call and logs_moments else 0
             began_ns = monotonic_ns()
             result = supervisor.run(execution.calls, index, self._make_failure, is_alone)
+            if until_ms:
+                moments.set_floor(0)
             if result is None:
                 execution.await_trial()
                 self._take_break(entry, TRIAL_POLL_SECONDS)
@@ -334,6 +347,8 @@ class MachineWriteDriver:
                 return
             self._record_duration(words, envelope, monotonic_ns() - began_ns)
             was_on_trial = execution.is_on_trial
+            if logs_moments and moments.reserved_us != reserved_us:
+                execution.add_moment(moments.reserved_us, until_ms)
             entry.add_result(result, write)
 
             # An interrupted call has used up its slice too, so the next one gets a new time limit.
@@ -342,6 +357,25 @@ class MachineWriteDriver:
                     self._pipeline.timer_was_slow(entry)
                 self._take_break(entry, BREAK_SECONDS)
                 return
+
+    def _lead_clock(self, entry: PendingEntry) -> int:
+        """Let the next call of an EXEC see a later time than the commands ahead of it will.
+
+        Those take their moments from the entry's timestamp, which is not known yet. So at 7 ms the
+        call sees 9 ms, and its entry must be logged before that. Returns this bound, or 0 for none.
+        """
+        execution = entry.execution
+        number = execution.positions[execution.next_index] >> INSIDE_BITS
+        if not (number and self._pipeline.is_leader):  # a follower cannot tell the log's time
+            return 0
+        until_ms = execution.now_ms + min(LEAD_MS << entry.expiries, LEAD_MS_MAX)
+
+        # Each command in between may use up a microsecond.
+        previous = max(execution.moments, default=0) >> INSIDE_BITS
+        between = number - previous + (0 if previous else entry.batch.count)
+        moments = self._store.moments
+        moments.set_floor(max(until_ms * 1000, moments.latest_us, moments.reserved_us) + between)
+        return until_ms
 
     def _first_attempt(
         self, entry: PendingEntry, envelope: Sequence[object]
@@ -413,6 +447,9 @@ class MachineWriteDriver:
     def _propose(self, entry: PendingEntry) -> None:
         if entry.phase == ENDED:  # it was dropped during its delay
             return
+        if entry.latest_moment_ms:  # the clock must catch up, or the leads would add up
+            lead_ms = entry.latest_moment_ms - self._log_time_ms()
+            self._take_break(entry, min(lead_ms, LEAD_MS_MAX) / 1000)
         if entry.parts:
             entry.enter(IN_PARTS)
             self.run_soon()

@@ -16,7 +16,7 @@ cdef Py_ssize_t _bytes_in(list changes) except -1
 cdef class Execution:
     cdef readonly list calls, envelopes, positions
     cdef readonly object term, now_ms, since_ms, until_ms
-    cdef dict _results, _used_numbers
+    cdef dict moments, _results, _used_numbers
     cdef Py_ssize_t next_index, results_bytes, _newest_batch_index
     cdef bint is_on_trial
     cdef double began
@@ -28,6 +28,7 @@ cdef class Execution:
     cdef begin_slice(self, now_ms)
     cpdef end_slice(self, bint depends_on_time, until_ms)
     cdef _hold_only_before(self, until_ms)
+    cdef add_moment(self, moment_us, until_ms)
     cdef add_result(self, Result result, NumberedWrite write, bint uses_number)
     cdef bytes encode(self, bint is_change_set)
 
@@ -35,6 +36,7 @@ cdef class Execution:
 @cython.final
 cdef class PendingEntry(CallTally):
     cdef readonly object batch, batch_id, base, header, proposal, ahead_ms, newer_nid
+    cdef readonly object latest_moment_ms
     cdef readonly str phase
     cdef readonly list batches, batch_ids, parts, changes
     cdef readonly dict errors, once_numbers

@@ -18,8 +18,8 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import NumberedWrite
 from pyraft_fast._commands.machine_call import BATCH, machine_call
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
-from pyraft_fast._native._entry import ANY_SENDER, unpackb
-from pyraft_fast._server.machine_writes.routing import Calls, CallTally
+from pyraft_fast._native._entry import ANY_SENDER, packb, unpackb
+from pyraft_fast._server.machine_writes.routing import INSIDE_BITS, Calls, CallTally
 from pyraft_fast._store.computed import PART, ResultHeader, system_command
 from pyraft_fast._store.results import (
     Result,
@@ -106,6 +106,7 @@ class Execution:
         self._results: dict[int, Result] = {}  # by position
         self._used_numbers: UsedNumbers = {}
         self.results_bytes = 0
+        self.moments: dict[int, int] = {}  # of the calls that have asked for the time, by position
 
         # The calls see the time `now_ms`. Their results hold for an entry whose timestamp is at
         # least `since_ms`, and less than `until_ms`. A bound of 0 is no bound.
@@ -146,6 +147,11 @@ class Execution:
     def _hold_only_before(self, until_ms: int) -> None:
         if until_ms and not 0 < self.until_ms <= until_ms:
             self.until_ms = until_ms
+
+    def add_moment(self, moment_us: int, until_ms: int) -> None:
+        """Record the time that the next call has seen, and by when its entry must be logged."""
+        self.moments[self.positions[self.next_index]] = moment_us
+        self._hold_only_before(until_ms)
 
     def skip_call(self) -> None:
         """Leave the next call without a result."""
@@ -213,6 +219,7 @@ class PendingEntry(CallTally):
         # Further attempts
         self.is_repeated = False  # the pipeline has started over with this batch
         self.expiries = 0  # how often its results had expired when they reached the log
+        self.latest_moment_ms = 0  # set if its calls have taken moments ahead of the clock
         self.ahead_ms = 0  # its calls run with the clock set this far ahead
         self._took_ms = 0
         self._callers_until_ms = inf  # the earliest RAFT.ONCE deadline of the calls that have run
@@ -303,6 +310,13 @@ class PendingEntry(CallTally):
         if self.parts:
             self.is_barrier = True
 
+        # All nodes go on from `moment_us` when the entry begins. The moments inside an EXEC must
+        # not count before their calls, since its handlers need earlier ones.
+        moments = execution.moments
+        if self.has_watched_call and moments and max(moments) >> INSIDE_BITS:
+            self.latest_moment_ms = moment_us // 1000
+            moment_us = max([0 if at >> INSIDE_BITS else moments[at] for at in moments])
+
         header = self.header = ResultHeader(
             entry_id,
             self.base or b"",
@@ -314,6 +328,7 @@ class PendingEntry(CallTally):
             last_part,
             self._listed_batches(),
             moment_us,
+            packb(moments) if moments else b"",
         )
         self.proposal = self._proposal_with(header)
 

@@ -132,15 +132,42 @@ class Audit(Machine):
         self.count += 1
         return round(self.now.timestamp() * 1e6)
 
+    @read
+    def peek(self) -> int:
+        return round(self.now.timestamp() * 1e6)
 
-def test_the_time_rises_in_a_pipeline_of_scripts_and_a_machines_writes(tmp_path):
+
+@pytest.fixture
+def audit(tmp_path):
     node = RaftNode("1", "127.0.0.1:0", folder=tmp_path, fsync="never", machines=[Audit], expect=1)
     with node, Client(node.settings.port) as client:
-        times = client.ask(*["AUDIT.STAMP", SCRIPT] * 10)
-        _, _, (inside,), last = client.ask("MULTI", SCRIPT, "EXEC", "AUDIT.STAMP")
-        first, _, _, (later,) = client.ask(SCRIPT, "MULTI", "AUDIT.STAMP", "EXEC")
-        times += [inside, last, first, later]
-        assert times == sorted(set(times))
+        yield client
+
+
+def test_the_time_rises_in_a_pipeline_of_scripts_and_a_machines_writes(audit):
+    times = audit.ask(*["AUDIT.STAMP", SCRIPT] * 10)
+    _, _, (inside,), last = audit.ask("MULTI", SCRIPT, "EXEC", "AUDIT.STAMP")
+    first, _, _, (later,) = audit.ask(SCRIPT, "MULTI", "AUDIT.STAMP", "EXEC")
+    times += [inside, last, first, later]
+    assert times == sorted(set(times))
+
+
+@pytest.mark.parametrize("watch", [[], ["WATCH k"]])
+def test_the_time_rises_in_a_transaction_of_scripts_and_a_machines_writes(audit, watch):
+    times = []
+    for order in ([SCRIPT, SCRIPT, "AUDIT.STAMP"], ["AUDIT.STAMP", SCRIPT]) * 5:
+        *_, inside, after = audit.ask(*watch, "MULTI", *order * 3, "EXEC", SCRIPT)
+        times += [*inside, after]
+    assert times == sorted(set(times))
+
+
+@pytest.mark.parametrize("peek", ["AUDIT.PEEK", f'EVAL_RO "{TIME}" 0'])
+def test_a_read_sees_no_later_time_than_the_machines_write_behind_it(audit, peek):
+    times = audit.ask(*[peek, "AUDIT.STAMP"] * 200)  # these take several batches
+    for watch in ([], ["WATCH k"]):
+        times += audit.ask(*watch, "MULTI", *[peek, "AUDIT.STAMP"] * 3, "EXEC")[-1]
+    *_, (first,), _, last = audit.ask("AUDIT.STAMP", "MULTI", peek, "EXEC", *["AUDIT.STAMP"] * 2)
+    assert times == sorted(times) and first < last
 
 
 class Holds(Machine):

@@ -22,7 +22,8 @@ cdef class Transaction(Requester):
     cdef public list commands
     cdef Py_ssize_t _priced
     cdef bint _has_data_commands_only
-    cdef public bint has_writes
+    cdef public bint has_writes, has_calls
+    cdef bint _has_handler, _has_call_behind_handler
     cdef public BoundCommand read
     cdef public bint is_broken
     cdef Py_ssize_t _text_bytes

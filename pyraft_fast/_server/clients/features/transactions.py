@@ -9,7 +9,7 @@ as a short one with only reads and writes may (`_may_pipeline`). Any other one w
 client's earlier commands, and blocks the connection until it is answered.
 
 As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
-one conditional command in the log (see `watches`). So does one that would fill a whole batch.
+one conditional command in the log (see `watches`). So do a few (`_must_be_one_command`).
 
 EXEC starts a transaction in one of four ways:
 
@@ -87,6 +87,9 @@ class Transaction(Requester):
         self._priced = 0  # how many of them have a `price`, which estimates their work
         self._has_data_commands_only = True
         self.has_writes = False
+        self.has_calls = False  # it has a write to a machine
+        self._has_handler = False  # or a script
+        self._has_call_behind_handler = False
         # Set by EXEC if the connection is to queue it as a read of its own; see `exec_words`.
         self.read: BoundCommand | None = None
         self.is_broken = False  # a command was refused, so EXEC is, too
@@ -150,6 +153,11 @@ class Transaction(Requester):
         self.has_writes = self.has_writes or command.write
         if command.has_price:
             self._priced += 1
+        if command.write and command.is_machine:
+            self.has_calls = True
+            self._has_call_behind_handler = self._has_handler
+        elif command.write and command.runs_program:
+            self._has_handler = True
 
     def _as_read(self, command: BoundCommand, words: list[str]) -> BoundCommand:
         """Turn a command about the connection or the node into a read, to run at its position."""
@@ -235,8 +243,9 @@ class Transaction(Requester):
         return NOTHING
 
     def _must_be_one_command(self) -> bool:
-        """Whether a transaction without WATCH has to be logged like one with it, to stay atomic."""
-        if len(self.commands) >= BATCH_COMMANDS_MAX:
+        """Whether a transaction without WATCH has to be logged like one with it."""
+        # Only then does the leader give a machine's write a later time than the handler gets.
+        if self._has_call_behind_handler or len(self.commands) >= BATCH_COMMANDS_MAX:
             return True
         # If the slot moves before the batch is applied, each command with a key refuses to run.
         # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
@@ -248,6 +257,7 @@ class Transaction(Requester):
         The conditions, in their order below:
 
         - It has no command such as SELECT, on which later commands could depend.
+        - It is not logged as one command.
         - Its cost need not be estimated from the data, which writes in flight may change.
         - There are no groups, so it needs no check of its slot.
         - The client does not cache keys, so no invalidation has to wait for its answer.
@@ -258,6 +268,7 @@ class Transaction(Requester):
         budget = connection.budget
         return (
             self._has_data_commands_only
+            and not self._has_call_behind_handler
             and self._priced <= 1
             and front.gate.router is None
             and connection.dispatch_table is front.dispatch_table
@@ -405,6 +416,7 @@ def _exec_command(read_count: int) -> BoundCommand:
     command = BoundCommand("exec", _run_reads, 1, UNLIMITED, {}, UNREPORTED)
     command.read = True
     command.read_count = read_count
+    command.runs_program = True  # any of its reads may, and the applier then limits their time
     return command
 
 

@@ -26,6 +26,8 @@ cdef class Dispatcher:
     cdef Window _window
     cdef double _throttled_at
     cdef Py_ssize_t _unanswered_bytes, _exec_answer, _handler_answer
+    cdef Py_ssize_t _read_answer, _earlier_read_answer
+    cdef long long _read_serial
     cdef object _waits
     cdef dict _waiters, _awaited
     cdef list _fills
@@ -49,6 +51,10 @@ cdef class Dispatcher:
     cdef _offer(self, words)
     @cython.locals(client=Connection, inner=BoundCommand)
     cdef _start_in_order(self, BoundCommand command, words)
+    @cython.locals(client=Connection)
+    cdef _note_read(self)
+    @cython.locals(client=Connection, is_same_batch=bint, read_answer=Py_ssize_t)
+    cdef bint _is_time_ahead(self) except -1
     cdef bint _may_fill(self, BoundCommand command, words) except -1
     @cython.locals(client=Connection, reader=Reader)
     cdef _start(self, BoundCommand command, words)

@@ -48,6 +48,9 @@ class Dispatcher:
         self._exec_answer = 0  # `connection.answered` reaches this with the latest EXEC's reply
 
         self._handler_answer = 0  # the same for the latest handler or script that may write
+        self._read_answer = 0  # the same for the latest read that runs the program's code
+        self._read_serial = 0  # of the batch that was open when that read came
+        self._earlier_read_answer = 0  # like `_read_answer`, before that batch
         self._waits = self._front.dispatch_table.waits
         self._waiters = self._waits.waiters
         self._awaited = self._waits.awaited
@@ -290,6 +293,8 @@ class Dispatcher:
             command = self._variant_of(command, words)
 
         added_bytes = front.proposer.added_bytes
+        if command.runs_program and command.read:
+            self._note_read()
         if client.transaction is None and command.read:
             self._read(command, words)
         elif command.write and (command.runs_program or self._waiters) and not client.is_packed:
@@ -314,12 +319,8 @@ class Dispatcher:
             inner = command.find_inner(inner_name(words)) or command
             inner_words = inner_command(words)
 
-        # A machine's write takes its time before it is logged, and a handler only afterwards. So
-        # the former would see an earlier time than a handler that is still in flight ahead of it.
         if inner.is_machine:
-            if client.waiting and client.answered < self._handler_answer:
-                return WaitReason.ANSWERS
-            return self._start(command, words)
+            return WaitReason.ANSWERS if self._is_time_ahead() else self._start(command, words)
         if inner.runs_program:
             self._handler_answer = client.answered + client.waiting + 1
 
@@ -327,6 +328,25 @@ class Dispatcher:
         if wait is NOTHING and self._waiters and self._may_fill(inner, inner_words):
             self._fills += self._waits.fills_of(inner, inner_words)
         return wait
+
+    def _note_read(self) -> None:
+        """A read that may look at the time is about to start, or to join a transaction."""
+        client = self.connection
+        if self._read_serial != self._front.proposer.serial:
+            self._read_serial = self._front.proposer.serial
+            self._earlier_read_answer = self._read_answer
+        self._read_answer = client.answered + client.waiting + 1
+
+    def _is_time_ahead(self) -> bool:
+        """Whether a command in flight could see a later time than a machine's write sent now.
+
+        That write takes its time before it is logged, and other commands only afterwards. A read
+        that shares its batch is safe, since the applier limits the time that it sees.
+        """
+        client = self.connection
+        is_same_batch = self._read_serial == self._front.proposer.serial
+        read_answer = self._earlier_read_answer if is_same_batch else self._read_answer
+        return client.waiting > 0 and client.answered < max(self._handler_answer, read_answer)
 
     def _may_fill(self, command: BoundCommand, words: Words) -> bool:
         """Rule out most writes, without the cost of interpreted code."""
@@ -387,6 +407,8 @@ class Dispatcher:
         client = self.connection
         if transaction.has_writes:
             self._run_reads()
+        if transaction.has_calls and self._is_time_ahead():  # a batch may have closed meanwhile
+            return WaitReason.ANSWERS
         wait = transaction.accept(client, command, words)
         if client.transaction is not transaction:
             if transaction.read is not None:  # it runs as one read
