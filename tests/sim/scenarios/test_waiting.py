@@ -93,7 +93,7 @@ def leave_while_served(cluster: Cluster, taking: tuple[Any, ...], giving: tuple[
 
 def test_an_element_that_was_taken_for_a_departed_client_is_put_back(cluster: Cluster) -> None:
     leave_while_served(cluster, ("blpop", "queue", 0), ("rpush", "queue", "a", "b"))
-    assert cluster.simulation.checks.effects[-1] == ["lpush", "queue", "a"]
+    assert cluster.simulation.checks.effects[-1][-3:] == ["lpush", "queue", "a"]
     assert cluster.client().call("lrange", "queue", 0, -1) == ["a", "b"]
 
 

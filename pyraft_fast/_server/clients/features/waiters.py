@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakSet
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.envelope import unwrapped
+from pyraft_fast._commands.envelope import make_envelope, session_name, unwrapped, wrap
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.spec import Source
 from pyraft_fast._native._keyspace import Keyspace
@@ -46,7 +46,16 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
 from pyraft_fast._store.targets import database_of
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import SURELY_NOT, ClusterDown, Moved, RaftException, TryAgain, WrongType
+from pyraft_fast.errors import (
+    SURELY_NOT,
+    ClusterDown,
+    Forgotten,
+    Moved,
+    RaftException,
+    TryAgain,
+    Uncertain,
+    WrongType,
+)
 from pyraft_fast.future import Future
 from pyraft_fast.protocol._answers import RawReply
 
@@ -62,6 +71,7 @@ type Keys = Mapping[int, Iterable[Any]]  # by database
 type Queues = dict[tuple[Any] | None, dict[Waiter, None]]
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 RETRY_SECONDS: Final = 0.1  # before we retry an attempt that was refused
+PUT_BACK_MS: Final = 3_600_000  # how long we try to put an element back
 # A client that ends its input later than this after its command has lost patience, and is gone.
 HALF_CLOSE_SECONDS: Final = 0.25
 NOT_DISMISSED: Final = sentinel("NOT_DISMISSED")
@@ -216,6 +226,7 @@ class Waits:
         self._paused: WeakSet[Waiter] = WeakSet()  # only their callers' futures keep them
         self._new: deque[Waiter] = deque()  # their first attempt is yet to start
         self._starts = 0  # in this turn
+        self._put_backs = 0
         self.posted: deque[None] = deque()  # one item per call that the loop has yet to run
 
     def forward_with(self, put_back: Callable[[Any, int], Future] | None) -> None:
@@ -418,14 +429,22 @@ class Waits:
         words_of = waiter.command.spec.give_back
         if words_of is None:
             return
+        target = waiter.worker_offset
         for words in words_of(waiter.cmd, decode_raw(value)):
-            self._put_back(words, waiter.worker_offset)
+            # Further tables of handlers have no RAFT.ONCE.
+            self._put_back(words if target > 0 else wrap(self._new_envelope(), words), target)
+
+    def _new_envelope(self) -> Words:
+        """An envelope with a session that no other write has, on any node or after a restart."""
+        self._put_backs += 1
+        now_ms = self._front.read_queue.clock_ms
+        name = f"put-back {self._front.host.nid} {now_ms} {self._put_backs}"
+        return make_envelope(session_name(name, keeps_types=True), 1, now_ms + PUT_BACK_MS)
 
     def _put_back(self, words: Any, target: int) -> None:
-        """Write an element back. We have the only copy, so retry after an error in SURELY_NOT.
+        """Write an element back. We have the only copy, so retry for as long as the node runs.
 
-        UNCERTAIN is not retried, because that could add the element twice. Any other error except
-        MOVED, such as WRONGTYPE, drops it with a warning. `write_last` skips the gate, so the first
+        The envelope keeps a retry from adding it twice. `write_last` skips the gate, so the first
         try is made even while the node stops.
         """
         call = Call(words, target, Future(words))
@@ -433,13 +452,18 @@ class Waits:
         self._front.calls.write_last(call)
 
     def _was_put_back(self, words: Words, target: int, value: object) -> None:
+        command = unwrapped(words)
+        if type(value) is RawReply:  # RAFT.ONCE has stored an error
+            value = value.error
+        is_unknown = isinstance(value, Uncertain) and not isinstance(value, Forgotten)
+        may_retry = isinstance(value, SURELY_NOT) or (is_unknown and command is not words)
         if isinstance(value, Moved) and self.put_back_elsewhere is not None:
-            forwarded = self.put_back_elsewhere(words, target)
-            forwarded.add_serving_callback(lambda done: _warn_if_lost(words, done.value))
-        elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
+            forwarded = self.put_back_elsewhere(command, target)
+            forwarded.add_serving_callback(lambda done: _warn_if_lost(command, done.value))
+        elif may_retry and self._front.gate.closed is None:
             self.loop.call_later(RETRY_SECONDS, self._put_back, words, target)
         else:
-            _warn_if_lost(words, value)
+            _warn_if_lost(command, value)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
         """Queue a waiter under its keys, after its command has found nothing."""

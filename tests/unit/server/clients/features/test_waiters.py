@@ -74,6 +74,34 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
         eventually(lambda: queue_of(node) == ["x"])
 
 
+@pytest.mark.parametrize("is_logged", [False, True])
+def test_an_element_is_put_back_once_after_an_unknown_outcome(
+    tmp_path: Path, is_logged: bool
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        with node.client() as waiter:
+            begin_to_take(node, waiter)
+        eventually(lambda: not service(node).waits.waiters)
+
+        def take_only_the_pop() -> None:
+            node.log.commit_kept()
+            node.log.commit = False
+            node.consensus().pump()
+
+        node.in_loop(take_only_the_pop)
+        eventually(lambda: len(node.log.kept) == 1)
+
+        def lose_answer() -> None:
+            service(node).replica.paths.proposer._give_up_sent(1)
+            if not is_logged:  # its batch gets through without its commands
+                node.log.kept = [(*node.log.kept[0][:2], 0, b"")]
+
+        node.in_loop(lose_answer)
+        eventually(lambda: len(node.log.kept) == 2)
+        node.in_loop(lambda: take(node))
+        assert client.ask("SELECT 3", "LRANGE queue 0 -1")[1] == ["x"]
+
+
 @pytest.mark.parametrize("pop", ["BZPOPMIN queue 0", "BZMPOP 0 1 queue MIN"])
 def test_a_member_that_is_put_back_keeps_a_newer_score(tmp_path: Path, pop: str) -> None:
     with running(tmp_path) as node, node.client() as client:
