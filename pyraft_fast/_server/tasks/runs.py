@@ -87,7 +87,7 @@ class LoopRun:
         self._loop = loop
         self._on_done = on_done
         self._running: asyncio.Task[None] | None = None
-        self._is_done = False
+        self._is_done = self._is_cancelled = False
         soon(self._loop, self._begin)
 
     @property
@@ -96,12 +96,14 @@ class LoopRun:
         return self._is_done or self._loop.is_closed()
 
     def cancel(self) -> None:
-        """Cancel the coroutine."""
-        soon(self._loop, self._cancel)
+        """Cancel the coroutine. A second call leaves it to clean up."""
+        if not self._is_cancelled:
+            self.interrupt()
 
     def interrupt(self) -> None:
         """The task's time is up. Cancel it again, since it may have swallowed the first one."""
-        self.cancel()
+        self._is_cancelled = True
+        soon(self._loop, self._cancel)
 
     def _begin(self) -> None:
         self._running = self._loop.create_task(self._run())

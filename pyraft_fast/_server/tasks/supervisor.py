@@ -3,7 +3,7 @@
 A dedicated thread renews the lock, so a busy event loop or a slow callback cannot lose it. A
 renewal counts from the moment it was requested, by the local monotonic clock, and tasks are
 cancelled well before the lock expires. They have therefore ended before another node can start its
-own, even if this node is cut off.
+own, even if this node is cut off. If a task is slow to end, its node goes on renewing the lock.
 
     0 s           1.5 s                4 s                   6 s
     claim asked   renewal asked ...    no answer: cancel     the lock expires, others may begin
@@ -169,9 +169,11 @@ class TaskSupervisor:
         """Run the tasks as long as the lock can be renewed and this node leads."""
         term = self._node.term
         runs = [self._begin(task, token) for task in self._tasks] if self._leads(term) else []
-        asked = self._keep(token, asked, term, runs)
+        asked = self._keep(token, asked, runs, lambda: self._leads(term))
         # A candidate has begun no tasks, and may win this very term.
         are_done = bool(runs) and all(run.has_ended for run in runs)
+        if not self._leads(term):
+            asked = self._keep_until_ended(token, asked, runs)
         self._end(runs, asked + LOCK_SECONDS)
         self._give_back(token, asked + LOCK_SECONDS)
         while are_done and self._leads(term):  # they returned: do not rerun them in this term
@@ -206,8 +208,26 @@ class TaskSupervisor:
         threading.Thread(target=run, name=name, daemon=True).start()
         return loop
 
-    def _keep(self, token: int, asked: float, term: int, runs: Sequence[TaskRun]) -> float:
-        """Renew the lock while tasks may run. Returns when its last renewal was requested."""
+    def _keep_until_ended(self, token: int, asked: float, runs: Sequence[TaskRun]) -> float:
+        """Cancel the tasks, and keep the next leader from starting its own while any still runs."""
+        for run in runs:
+            run.cancel()
+        late = asked + LOCK_SECONDS
+        asked = self._keep(token, asked, runs, lambda: steady_seconds() < late)
+        left = [run for run in runs if not run.has_ended]
+        if not left or steady_seconds() < late:  # they have ended, or we cannot renew the lock
+            return asked
+
+        for run in left:
+            run.interrupt()
+        titles = ", ".join(run.title for run in left)
+        logger.warning("%s has not ended, so the next leader's tasks must wait", titles)
+        return self._keep(token, asked, runs, lambda: True)
+
+    def _keep(
+        self, token: int, asked: float, runs: Sequence[TaskRun], goes_on: Callable[[], bool]
+    ) -> float:
+        """Renew the lock while tasks run. Returns when its last renewal was requested."""
         renewal: Answer[bool] | None = None
         sent = asked
         while True:
@@ -221,7 +241,8 @@ class TaskSupervisor:
                     logger.warning("lost the lock for leader tasks")
                     return asked
             now, until = steady_seconds(), asked + HELD_SECONDS
-            if now >= until or not self._leads(term) or all(run.has_ended for run in runs):
+            is_over = self._is_ending or all(run.has_ended for run in runs)
+            if now >= until or is_over or not goes_on():
                 return asked
             if renewal is None and now >= sent + RENEW_SECONDS:
                 sent = now
