@@ -33,6 +33,7 @@ from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, st
 from pyraft_fast._node.never_started import NEVER_STARTED, cancel_reminder
 from pyraft_fast._output.development import check_dev_folder, is_under_dev, report_sources
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._server.clients.features.connection_commands import refuse_hidden
 from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, importing, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
@@ -328,6 +329,8 @@ class Lifecycle(DataView):
         specs = [spec for worker in self.worker_map.values() for spec in worker.table.own_specs()]
         if refusal := refusal_of(specs) or refusal_of_machines(self.machines):
             raise StartError(refusal)
+        if not self.settings.drill:  # a drill can still replay a log that has calls of it
+            refuse_hidden(self.worker_map[0].table.own_specs())
 
     def _write_first_snapshot(self) -> None:
         """Store a new cluster's backup or initial values, if it has any. Raises StartError."""

@@ -197,6 +197,15 @@ def test_a_write_without_a_handler_stops_the_move_and_the_advice_helps(tmp_path:
         eventually(lambda: node.data == {"jobs": ["a", "b"]})
 
 
+def test_a_write_whose_handler_breaks_stops_the_move(tmp_path: Path) -> None:
+    snapshot = pyrafts_folder(tmp_path, entry(31, "push", "jobs", "b"))
+    node = make(tmp_path)
+    node.load(snapshot)
+    node.worker.handler["push"] = [lambda node, words: node.lacking, "we", 2, 2]
+    with pytest.raises(StartError, match="entry 31 of pyraft's log, 'push', raises AttributeError"):
+        node.start()
+
+
 @pytest.mark.long
 def test_a_gap_in_pyrafts_log_is_named_and_the_advice_helps(tmp_path: Path) -> None:
     snapshot = pyrafts_folder(tmp_path, entry(32, "del", "jobs"))

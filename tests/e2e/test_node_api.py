@@ -374,9 +374,9 @@ def test_attributes_describe_leader_and_follower(pair: tuple[RaftNode, RaftNode]
 def test_handlers_can_be_looked_up_and_called(make: Maker) -> None:
     node = make()
     mine = [lambda n, words: "mine", "r", 0, 0]
-    node.worker.handler["echo"] = mine
-    assert node.get_handler("ECHO") == mine
-    assert node.get_handler_func("echo") is mine[0]
+    node.worker.handler["mine"] = mine
+    assert node.get_handler("MINE") == mine
+    assert node.get_handler_func("mine") is mine[0]
     assert node.get_handler("set")[1:] == ["we", 2, 0]
     assert node.get_handler("nonsense") is None
     assert node.get_handler_func("nonsense") is None
@@ -515,12 +515,13 @@ def test_a_worker_on_its_own_port_and_another_protocol(make: Maker) -> None:
         assert node.propose(("kept",), 2) == "that"
 
 
-def test_a_handler_that_no_client_can_reach_is_named_at_the_start(
+def test_a_handler_that_no_client_can_reach_stops_the_start(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:
     node = make()
     node.worker.handler["select"] = [lambda node, words: "mine", "r", 0, 0]
     node.worker.handler["choose"] = [lambda node, words: "mine", "r", 0, 0]
+    with pytest.raises(StartError, match="clients cannot call the handler 'select'"):
+        node.start()
+    del node.worker.handler["select"]
     led(node)
-    assert "handler 'select' is never called by clients" in caplog.text
-    assert "choose" not in caplog.text

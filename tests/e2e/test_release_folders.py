@@ -1,4 +1,7 @@
-"""A web server keeps its data when it is reloaded into another release folder."""
+"""A web server keeps its data when it is reloaded into another release folder.
+
+The link is not named `current`, since a new node would refuse that layout.
+"""
 
 import signal
 from pathlib import Path
@@ -31,18 +34,18 @@ SERVERS = {
 
 
 @pytest.mark.parametrize("flag", ["", "--dedicated"])
-@pytest.mark.parametrize(("name", "folder"), [("gunicorn", "data"), ("uvicorn", "current/data")])
+@pytest.mark.parametrize(("name", "folder"), [("gunicorn", "data"), ("uvicorn", "live/data")])
 def test_orders_go_on_after_a_reload_and_after_the_advised_move(
     tmp_path: Path, name: str, folder: str, flag: str
 ) -> None:
-    server = WebServer(tmp_path, f"{SERVERS[name]} {tmp_path}/current")
+    server = WebServer(tmp_path, f"{SERVERS[name]} {tmp_path}/live")
     numbers: list[int] = []
 
     def deploy(release: str) -> None:
         (tmp_path / release).mkdir()
         (tmp_path / release / "shop.py").write_text(PROGRAM.replace("RELEASE", repr(release)))
         (tmp_path / "next").symlink_to(release)
-        (tmp_path / "next").replace(tmp_path / "current")
+        (tmp_path / "next").replace(tmp_path / "live")
 
     def order_from(release: str) -> None:
         def order() -> bool:

@@ -14,6 +14,7 @@ import pytest
 
 from pyraft_fast import cli
 from pyraft_fast._config.files.directives import read_configuration
+from pyraft_fast.errors import ConfigError
 from tests import ROOT
 from tests.support.deployment import steps
 
@@ -74,8 +75,8 @@ def check(words: list[str], folder: Path) -> str:
         ("dir ./", "data/raft_1_0000000001.log", "data", ""),
         ("dir {}/volume", "data/other", "volume", ""),
         ("dir {}/volume", "volume/raft_1_0000000001.log", "volume", ""),
-        ("dir {}/volume", "data/raft_1_0000000001.log", "data", "move them"),
-        ("dir {}/volume", "data/group-1/raft_1_0000000001.log", "data", "move them"),
+        ("dir {}/volume", "data/raft_1_0000000001.log", "data", "data are in"),
+        ("dir {}/volume", "data/group-1/raft_1_0000000001.log", "data", "data are in"),
         ("dir /not-mounted/redis", "data/other", "data", "no volume is mounted"),
     ],
 )
@@ -89,6 +90,17 @@ def test_the_files_dir_is_used_unless_that_would_lose_data(
     found = read_configuration(str(file), {}, str(tmp_path / "data"))
     assert found.values["folder"] == str(tmp_path / chosen)
     assert [warning in text for text in found.warnings] == [True] * bool(warning)
+
+
+def test_data_that_are_not_on_the_mounted_volume_must_move(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("os.path.ismount", lambda path: path.name == "volume")
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "raft_1_0000000001.log").touch()
+    (file := tmp_path / "redis.conf").write_text(f"bind 127.0.0.1\ndir {tmp_path}/volume/redis")
+    with pytest.raises(ConfigError, match="Move them there"):
+        read_configuration(str(file), {}, str(tmp_path / "data"))
 
 
 def test_data_in_both_folders_need_a_flag(

@@ -203,14 +203,17 @@ class Users:
             self.known[name] = user
         self.on_change(name)
 
-    def _shown(self, name: str) -> User | None:
+    def as_defined(self, name: str) -> User | None:
+        """The user that clients meet, without the password from this node's settings."""
         if name in self.configured:
-            user: User | None = self.configured[name]
-        elif self._pinned is None:
-            user = self.find(name)
-        else:
-            text = self._pinned.get(name, FREE if name == DEFAULT else None)
-            user = None if text is None else User(name, text)
+            return self.configured[name]
+        if self._pinned is None:
+            return self.find(name)
+        text = self._pinned.get(name, FREE if name == DEFAULT else None)
+        return None if text is None else User(name, text)
+
+    def _shown(self, name: str) -> User | None:
+        user = self.as_defined(name)
         if user is None or name != DEFAULT or not self.own_hashes:
             return user
         user = User(name, user.encode())

@@ -181,7 +181,7 @@ def overridden_by(given: Iterable[str]) -> set[str]:
 
 
 def _choose_volume(found: Configuration, default: str) -> str:
-    """Choose between the file's `dir` and the image's volume. Raises ConfigError if both have data.
+    """Choose between the file's `dir` and the image's volume. Raises ConfigError if in doubt.
 
     Images up to 0.9 ignored `dir`, so a node with such a file may have its data in `default`.
     """
@@ -197,21 +197,28 @@ def _choose_volume(found: Configuration, default: str) -> str:
                 f"both {named} and {default} have a node's files; choose one with --dir. "
                 f"Images up to release 0.9 always used {default}"
             )
-        found.warnings.append(
-            f"`dir {named}` is ignored, because the node's data are in {default}. Unless you have "
-            f"mounted a volume there, stop the node and move them to {named}, or they will be lost "
-            "with this container"
-        )
+        if _volume_of(named) not in (None, _volume_of(default)):
+            raise found.lines["folder"].error(
+                f"the node's data are in {default}, and not on the volume of {named}, so they may "
+                f"be lost with this container. Move them there, or if {default} is a volume of "
+                f"yours too, add --dir {default}"
+            )
+        found.warnings.append(f"`dir {named}` is ignored, because the node's data are in {default}")
         return default
 
     # Debian's redis.conf names /var/lib/redis. If we created that, it would end with the container.
-    # So a missing folder must lie under a mount point. `[:-1]` leaves out "/", which always is one.
-    if not os.path.isdir(named) and not any(map(os.path.ismount, Path(named).parents[:-1])):
+    # So a missing folder must lie under a mount point.
+    if not os.path.isdir(named) and _volume_of(named) is None:
         found.warnings.append(
             f"`dir {named}` is ignored, because no volume is mounted there; the node uses {default}"
         )
         return default
     return named
+
+
+def _volume_of(folder: str) -> Path | None:
+    """The nearest mount point of a folder, other than "/"."""
+    return next(filter(os.path.ismount, (Path(folder), *Path(folder).parents[:-1])), None)
 
 
 def _has_node_files(folder: str) -> bool:

@@ -175,11 +175,6 @@ class DispatchTable:
         for stats in (*self.command_stats.values(), self.unknown):
             stats.reset()
 
-    def hidden(self) -> list[str]:
-        """List the program's handlers that are shadowed by connection commands."""
-        names = (name for name, command in self._connection.items() if not command.spec.gives_way)
-        return sorted(filter(self._is_replaced, names))
-
     def _values_of(self, name: str) -> object:
         """Say which arguments of a built-in command are values, which need not be decoded."""
         spec = self._spec(0, name)

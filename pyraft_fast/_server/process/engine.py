@@ -158,7 +158,7 @@ class Engine:
         settings.load = settings.load or restored(settings.folder, settings.nid)
         machines: ProgramMachines | None = getattr(self._host, "machines", None)
         versions = MachineVersions() if machines is None else machines.versions
-        finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
+        finish_adjusting(settings.folder, settings.nid, versions.kinds_of, settings.drill)
         refuse_diverged(settings.folder, settings.nid)  # if it stopped because its data differed
         for line in check_files(settings) + startup.config_warnings(settings):
             self._host.log_warn(line)

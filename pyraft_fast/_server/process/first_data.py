@@ -22,7 +22,7 @@ from pyraft_fast._store import rules
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.value_check import writing
-from pyraft_fast.errors import CommandError, StartError, StorageError
+from pyraft_fast.errors import CommandError, RaftException, StartError, StorageError
 
 
 class StartingNode(Protocol):
@@ -118,8 +118,13 @@ def _replay(node: ReplayingNode, path: str) -> None:
                 # Check the values that it stores, as for any write handler.
                 function = writing(function, node.store, words[0].lower())
             function(node, words)
-        except Exception as error:  # pyraft logs failing commands too
+        except RaftException as error:  # pyraft also logs the commands that their handlers reject
             node.log_warn(f"entry {index} of pyraft's log, {words[0]!r:.100}, failed: {error}")
+        except Exception as error:  # the write may well have been acknowledged
+            raise StartError(
+                f"entry {index} of pyraft's log, {words[0]!r:.100}, raises {error!r}; correct its "
+                "handler. If it failed under pyraft too, let the handler raise RaftException"
+            ) from error
         finally:
             end_entry()
     node.store.databases.finish_checks()

@@ -221,11 +221,6 @@ class NodeService:
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
         loop.run_first(self.replica.paths.output.send)  # since any callback may be slow
-        for name in self.replica.agreement.dispatch_table.hidden():
-            self.host.log_warn(
-                f"handler {name!r} is never called by clients: {name} is a connection command; "
-                "give it another name"
-            )
         self.replica.begin()
 
     def _members(self) -> Members:

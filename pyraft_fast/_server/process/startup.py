@@ -9,6 +9,7 @@ import errno
 import math
 import os
 import socket
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -101,6 +102,8 @@ def _empty_start_warnings(settings: Settings) -> list[str]:
         return []
 
     _refuse_swapped(settings, idle_nids(folder, files))
+    if not settings.drill:
+        _refuse_release_folder(folder)
     if not settings.alone_in_list:
         return []
     return [
@@ -108,6 +111,26 @@ def _empty_start_warnings(settings: Settings) -> list[str]:
         "to join another one list a member of it with -e, and give this node an id of its own with "
         "-i"
     ]
+
+
+def _refuse_release_folder(folder: str) -> None:
+    """Raise StartError if a new node's folder lies in a release, which a deployment replaces.
+
+    A release is the target of a link named `current`, either beside it or one level up, from which
+    the program runs. A node that already has its data there still starts.
+    """
+    real = Path(os.path.realpath(folder))
+    for release in (real, *real.parents):
+        for link in (release.parent / "current", release.parent.parent / "current"):
+            if not (os.path.islink(link) and os.path.realpath(link) == str(release)):
+                continue
+            places = map(os.path.realpath, sys.path)
+            if any(Path(place).is_relative_to(release) for place in places):
+                raise StartError(
+                    f"{real} is in the release that {link} leads to, so the next release would "
+                    "start without the data. Give --dir (in code: folder=) a path outside of "
+                    "your releases. If an earlier release has the node's files, move them there"
+                )
 
 
 def _refuse_swapped(settings: Settings, idle: list[str]) -> None:

@@ -6,8 +6,8 @@ Many sites are deployed into release folders behind a link, and then reloaded. A
     current -> releases/41     the first workers find    releases/41/data
     current -> releases/42     after HUP, they'd find    releases/42/data, and start empty
 
-So the first worker records the node's real folder, and later workers use that one. Refusing to
-start would not help: gunicorn would exit, and its supervisor would start it in the empty folder.
+A new node refuses such a folder if it recognizes the layout (`process.startup`). For the others,
+the first worker records the node's real folder, and later workers use that one.
 
 The old workers may all be gone before a new one has imported the program, and the server's first
 process usually runs none of our code. This *pin* is therefore a temporary file. Nobody is left to

@@ -148,13 +148,16 @@ def test_the_restored_state_keeps_its_meaning(tmp_path: Path) -> None:
         assert calls[Lookalike].set() == 2
 
 
-def test_a_start_without_the_classes_of_an_old_backup_warns(tmp_path: Path, caplog: Any) -> None:
+def test_a_start_without_the_classes_of_an_old_backup_must_be_a_drill(tmp_path: Path) -> None:
     with closing(Cluster(Mail, nodes=1)) as cluster:
         cluster[Mail].put("a")
         forget_kinds(cluster.node.store)
         cluster.node.checkpoint(str(tmp_path / "backup"))
-    with restored(tmp_path, has_classes=False):
-        assert "this program lacks them: mail. " in caplog.text
+    install_backup(Backup(str(tmp_path / "backup")), str(tmp_path), "new")
+    for _ in range(2):
+        with pytest.raises(StartError, match=r"this program lacks them: mail\. "):
+            finish_adjusting(str(tmp_path), "new", lambda *_: None)
+    finish_adjusting(str(tmp_path), "new", lambda *_: None, is_drill=True)
 
     # Once the cluster is founded, it is too late for the program.
     Path(NodeFile.LOAD.path(str(tmp_path), "new")).unlink()

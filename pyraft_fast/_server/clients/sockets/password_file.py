@@ -6,6 +6,7 @@ from functools import partial
 from pyraft_fast._commands.acl.users import DEFAULT, Users
 from pyraft_fast._config.passwords import check_successor, passwords_in, read_password_file
 from pyraft_fast._security.reloadable import Reloadable
+from pyraft_fast.errors import ConfigError
 
 
 class PasswordFile:
@@ -17,26 +18,28 @@ class PasswordFile:
 
     def __init__(self, file: str, users: Users, warn: Callable[[str], None]) -> None:
         self._users = users
-        self._warn = warn
         load = partial(read_password_file, file)
         self._text: Reloadable[str] = Reloadable(
-            "password", load, check_successor, lambda: [file], warn, known=users.own_password
+            "password", load, self._check, lambda: [file], warn, known=users.own_password
         )
         self.refresh()
 
     def refresh(self) -> None:
         """Apply a change of the file. Connections that have logged in stay open."""
         old, new = self._users.own_password, self._text.get()
-        if old is None or old == new:
-            return
-        self._users.ask_for(new)
+        if old is not None and old != new:
+            self._users.ask_for(new)
 
+    def _check(self, old: str, new: str) -> None:
+        """Raise ConfigError for a spoilt file, or one that would only seem to revoke a password."""
+        check_successor(old, new)
+        user = self._users.as_defined(DEFAULT)
         dropped = set(passwords_in(old)) - set(passwords_in(new))
-        if any(map(self._users.known[DEFAULT].accepts, dropped)):
+        if user is not None and not user.has_no_password and any(map(user.accepts, dropped)):
             remedy = "send ACL SETUSER default resetpass"
             if DEFAULT in self._users.configured:
                 remedy = "remove it from the line `user default`"
-            self._warn(f"the old password is still valid, as the user `default` has it; {remedy}")
+            raise ConfigError(f"the user `default` has the old password too; {remedy}")
 
     @property
     def refused(self) -> str:

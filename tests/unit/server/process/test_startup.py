@@ -60,3 +60,24 @@ def test_an_address_that_others_cannot_reach_is_doubted(
     lines = config_warnings(settings)
     assert len(lines) == bool(said)
     assert said in "".join(lines)
+
+
+@pytest.mark.parametrize("release", ["7", "releases/7"])
+def test_a_new_node_refuses_a_folder_in_a_release(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, release: str
+) -> None:
+    def check(folder: str) -> None:
+        config_warnings(Settings("1", "127.0.0.1:5010", folder=str(tmp_path / folder)))
+
+    (tmp_path / release / "data").mkdir(parents=True)
+    (tmp_path / "current").symlink_to(release)
+    (tmp_path / release / "shared").symlink_to(tmp_path)
+    check("current/data")  # no program runs from there, so the link may lead to a disk
+
+    monkeypatch.syspath_prepend(tmp_path / "current")
+    check("current/shared/data")
+    for folder in ("current", "current/data", f"{release}/missing"):
+        with pytest.raises(StartError, match="the next release would start without the data"):
+            check(folder)
+    (tmp_path / release / "data" / "raft_1_0000000001.wal").touch()
+    check("current/data")

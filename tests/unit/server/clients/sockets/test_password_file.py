@@ -80,15 +80,19 @@ def test_a_spoilt_file_locks_nobody_out(node: FakeNode, file: Path, text: str, r
     assert not any("spr" in line.replace(str(file), "") for line in node.lines)
 
 
-def test_an_old_password_that_the_cluster_has_stored_is_reported(
-    node: FakeNode, file: Path
+def test_a_change_is_refused_while_a_rule_keeps_the_old_password(
+    node: FakeNode, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(reloadable, "RETRY_SECONDS", 0.0)
     with node.client() as client:
         client.ask("AUTH spring")
         assert client.ask("ACL SETUSER default >spring") == "OK"
         edit(node, file, "summer")
-        (warning,) = [line for line in node.lines if "still valid" in line]
-        assert client.ask(warning.partition("; send ")[2]) == "OK"
+        assert accepted(node, "spring", "summer") == ["spring"]
+        assert node.engine.status.info()["files_refused"] == "password"
+        (refusal,) = [line for line in node.lines if "old password too" in line]
+        assert client.ask(refusal.partition("; send ")[2]) == "OK"
+    node.in_loop(service(node).refresh_status)
     assert accepted(node, "spring", "summer") == ["summer"]
 
 
