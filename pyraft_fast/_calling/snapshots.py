@@ -178,6 +178,7 @@ def machines_over(store: Store, kinds: Iterable[type[Machine]]) -> Machines:
 def _migrate(machines: Machines, store: Store) -> None:
     """Apply the log entries with which a cluster would bring the data to the newest classes."""
     versions = machines.versions
+    versions.read_only()
     raise_old_level(store)
     for lineage in versions.in_order():
         for words in versions.local_entries(lineage):

@@ -150,7 +150,7 @@ def test_the_check_the_probes_and_the_status_tell_releases_apart(wallets: list[W
     assert first.ask("POST", "/accounts/bob/deposits", {"cents": 10**6 - 5})[0] == 200
     for source, status, text in (
         (GUESSED, 1, '`payer: Annotated[str, Stored(name="account")]`'),
-        (FIRST.replace("release", "free"), 1, "would fail: this program has no write called"),
+        (FIRST.replace("release", "free"), 1, "has a timer for 'release', but this program has no"),
         (FIRST.replace('"cents")', '"cents", unique=True)'), 0, "such as 'ann' and 'bob'"),
         (FIRST.replace("    account: str\n", ""), 0, "holds[].account is left out"),
         (MIGRATING, 1, "wait for 'release' of version 1"),

@@ -161,7 +161,7 @@ def test_an_operator_sees_what_would_happen_and_can_go_back(tmp_path: Path) -> N
         ask(node, "seats.add", "odd", -1)
         deploy(node, Second, kills=True)
         assert "seats.seats['odd']: ValueError" in eventually(lambda: status(node)["problem"])
-        assert "a negative price" in refusal(node, "seats.add@2", "odd", 200)
+        assert "its migration failed" in refusal(node, "seats.add@2", "odd", 200)
         ask(node, "seats.add@1", "odd", 2)  # the old version still serves, and repairs the item
         eventually(lambda: status(node)["version"] == 2, what=made.tails)
         with Client(node.addr) as client:

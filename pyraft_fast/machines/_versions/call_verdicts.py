@@ -6,7 +6,6 @@ from typing import Final, cast
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.timer_reports import commands_in
 from pyraft_fast.machines._classes.timer_table import TimerTable
-from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.command_schemas import (
     answer_losses,
     argument_losses,
@@ -127,12 +126,12 @@ def _timer_check(table: TimerTable, changed: Set[str], losses: dict[str, list[Lo
     )
 
     def check(name: str) -> str:
-        timer = decode(table.committed_value(name))
-        command = timer["command"]
+        timer = table.form.fetch(table.committed_value(name))
+        command = timer.command
         problem = "; ".join(map(str, losses.get(command, ())))
         if command in changed and not problem:
             try:
-                table.calls.parse(command, timer["arguments"])
+                table.calls.parse(command, timer.arguments)
             except CommandError as error:
                 problem = "it would fail" if command in table.secret_commands else str(error)
         return (

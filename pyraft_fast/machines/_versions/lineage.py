@@ -52,6 +52,7 @@ class Program(Protocol):
     """The `Registry` of all machines, which documents these."""
 
     lineages: dict[str, Lineage]
+    is_copy: bool
 
     def awaited_by(self, lineage: Lineage) -> str: ...
     def conflict_of(self, lineage: Lineage, release: Release) -> tuple[str, str]: ...

@@ -9,6 +9,7 @@ with both. Everyone who judges a release reads the same verdicts:
     `versions --program`  prints them all, and fails where those two would
 """
 
+from itertools import chain
 from typing import Final
 
 from pyraft_fast._output.public_figures import SEE_STATUS
@@ -44,13 +45,17 @@ class Plan:
         """
         transition = self.transition
         is_final = has_migrated or not transition.is_migration
+        takes_calls = transition.is_migration or not transition.lineage.program.is_copy
+        calls = chain(
+            call_verdicts.compare_timers(transition, is_final, self._passed_on),
+            call_verdicts.compare_commands(transition),
+        )
         by_path: dict[str, Verdict] = {}
         for verdict in (
             *migration_verdicts.compare(transition, is_final),
             *history_verdicts.compare(transition, is_final),
             *field_verdicts.compare(transition, is_final),
-            *call_verdicts.compare_timers(transition, is_final, self._passed_on),
-            *call_verdicts.compare_commands(transition),
+            *(calls if takes_calls else ()),
             *migration_verdicts.compare_skipped(transition, is_final),
         ):
             if verdict.path not in by_path or verdict.severity > by_path[verdict.path].severity:
@@ -73,9 +78,9 @@ class Plan:
         run, and the new ones that wait for it, since it may copy the data.
         """
         own = rename_verdicts.changes_in(self.transition, self.verdicts)
-        if not own.exist:
-            return ""
         lineage = self.transition.lineage
+        if not own.exist or (lineage.program.is_copy and not self.transition.is_migration):
+            return ""
         others = (other for other in lineage.program.lineages.values() if other is not lineage)
         plans = [next_plan(other) for other in others if not other.awaited()]
         changes = [

@@ -62,6 +62,7 @@ class Registry(MachineVersions):
         self._has_versions = False  # whether any class has a version above 1
         # Whether `drive` starts jobs. A test cluster turns it off, and uses `local_entries`.
         self.is_driven = True
+        self.is_copy = False  # see `read_only`
 
     def add(self, lineage: Lineage) -> None:
         """Register a machine. The dicts are replaced, since the serving thread may walk them."""
@@ -77,6 +78,13 @@ class Registry(MachineVersions):
         # Each command gets a copy of this thread's decimal context, whichever thread runs it.
         self._transaction.adopt_decimals()
         self._drivers = {}
+
+    def read_only(self) -> None:
+        """Declare the data a copy for a report, whose class may well have only some of the fields.
+
+        No caller or timer reaches such a class, and nothing that it leaves out is lost.
+        """
+        self.is_copy = True
 
     def _driver(self, lineage: Lineage) -> MigrationDriver:
         if lineage.name not in self._drivers:

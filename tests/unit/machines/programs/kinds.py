@@ -198,7 +198,10 @@ def declaration(kind: Kind, changes: Changes) -> str:
     if changes.renames:
         stored = "G0" if kind.form == "struct" else "g0"
         fields[0] = f'    f0: Annotated[{kind.parts[0].text}, Stored(name="{stored}")]'
-    added = f"Annotated[int, Stored(missing=0)]{PLAIN}" if changes.requires else "int"
+    # A release that also removes a field must say that this one is new.
+    stated = ', name="added"' * changes.removes
+    added = f"Annotated[int, Stored(missing=0{stated})]" if changes.requires or stated else "int"
+    added += PLAIN * changes.requires
     fields += [f"    {NEW}added: {added} = 0"] * kind.grows
     fields += [f"    {OLD}gone: str = ''"] * (changes.removes and kind.shrinks)
     return "\n".join([RECORDS[kind.form].format(kind.text), *fields, ""])

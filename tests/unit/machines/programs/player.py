@@ -319,7 +319,7 @@ class Player:
         self._write(["m.rows.clear()"])
         self.cluster[self.names["M"]].run([f"m.timers.after(1, key='row').keep(1, {row})"])
         if advice := self._migrate(source + self._migrated() + KEEP):
-            assert "@converts" in advice, f"the refusal gives no advice: {advice}"
+            assert re.search("@converts|since=2", advice), f"the refusal gives no advice: {advice}"
             return
         assert not re.search("renamed|instead", source), "a timer would lose a field"
         self.cluster.pass_time(2)

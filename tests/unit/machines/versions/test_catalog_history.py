@@ -277,6 +277,15 @@ def test_the_running_release_of_an_old_catalog_keeps_timers_that_have_lost_their
     assert "has 1 waiting for 'pay', which is no write of this program" in warning
 
 
+def test_a_report_needs_neither_the_writes_nor_the_parameters_of_the_recorded_class():
+    before = Bench(till("euros: int")).migrate()
+    before(lambda m: m.timers.after(5).pay(1))
+    for kind in till("cents: int"), machine({"timers": Timers}):
+        report = Bench(kind, before=before)
+        report.versions.read_only()
+        assert report.migrate()(lambda m: len(m.timers)) == 1
+
+
 def test_a_declared_rename_serves_timers_and_can_be_tidied_and_rolled_back():
     bench = Bench(till("id: str")).migrate()
     bench(lambda m: m.timers.after(5).pay("a"))
