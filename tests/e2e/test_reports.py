@@ -185,7 +185,7 @@ def test_a_snapshot_from_a_file_and_from_the_past(node, client, folder, tmp_path
 
 
 @pytest.mark.parametrize(
-    ("name", "pages"), [("tickets", 1), ("planned", 1), ("users", 3), ("visits", 3)]
+    ("name", "pages"), [("tickets", 1), ("planned", 3), ("users", 3), ("visits", 3)]
 )
 def test_an_export_equals_the_pages(node, client, name, pages):
     items = []
