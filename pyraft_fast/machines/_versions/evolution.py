@@ -268,8 +268,11 @@ def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
     Any other name may be a mistake. If `title` became `subject` and then `topic`, its data are
     still under "title", and `Stored(name="subject")` on `topic` would hide them.
     """
-    attribute = stated.get(stored_name)
-    return attribute is not None and bool(re.fullmatch(rf"{re.escape(attribute)}\d*", stored_name))
+    if stored_name not in stated:
+        return False
+    # A `Struct` with `rename="camel"` knows its `is_open` as "isOpen".
+    own, given = (name.lower().replace("_", "") for name in (stated[stored_name], stored_name))
+    return bool(re.fullmatch(rf"{re.escape(own)}\d*", given))
 
 
 def key_losses(field: str, old: Type, new: Type) -> list[Loss]:

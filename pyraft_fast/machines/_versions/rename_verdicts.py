@@ -83,7 +83,7 @@ def question(own: Changes, others: Sequence[Changes], has_migrated: bool) -> str
             f"this release removes {_listed(removed)} and adds {_listed([*added])}, and no data "
             f"are carried over. {_if_unrelated(added)}. To keep the data, declare the old field "
             "again where it was. Another machine can use it through `self.other`, and a migration "
-            "can convert or copy it"
+            "can carry it over with @converts or `migrate`"
         )
     # The author may count on an earlier release to have filled the new fields.
     if own_added and own.deleted:

@@ -4,6 +4,7 @@ from dataclasses import make_dataclass
 from typing import Annotated, Any
 
 import pytest
+from msgspec import defstruct
 
 from pyraft_fast import Stored, read, write
 from pyraft_fast._tools.replay.forecast import forecast
@@ -71,6 +72,16 @@ def test_a_node_refuses_both_machines():
 def test_a_field_that_is_stated_to_be_new_answers_the_question(blog):
     stated = machine({"comments": Annotated[dict[int, str], Stored(name="comments")]})
     assert not refusals(blog, Smaller, stated)
+
+
+def test_a_struct_with_other_spellings_can_state_that_a_field_is_new():
+    def seats(*fields):
+        return machine({"t": dict[str, defstruct("Seat", fields, rename="camel")]})
+
+    run = Bench(seats(("euros", float, 0.0))).migrate()
+    run(lambda m: m.t.update(a={"euros": 1.5}))
+    assert refusals(run, seats(("is_open", bool, True)))
+    assert not refusals(run, seats(("is_open", Annotated[bool, Stored(name="is_open")], True)))
 
 
 def test_a_migration_can_copy_the_field(blog):
