@@ -6,6 +6,7 @@
 A sort key begins with a byte for its kind, and is never the start of another one. So all entries
 whose fields begin with `prefix` lie between `prefix` and `prefix + b"\\xff"`. An entry in which a
 field is None has that byte in front, so these entries form a second sequence behind the others.
+Those with a NaN have it twice, and form a third.
 """
 
 cimport cython
@@ -14,7 +15,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from cpython.datetime cimport timedelta_days, timedelta_microseconds, timedelta_seconds
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.unicode cimport PyUnicode_AsEncodedString, PyUnicode_DecodeUTF8
-from libc.math cimport INFINITY, fabs
+from libc.math cimport INFINITY, NAN, fabs
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
@@ -36,6 +37,7 @@ cdef extern from "msgpack_bytes.h":
 cdef enum:
     SHORT_KEY_BYTES_MAX = 512  # of a sort key that is made straight from stored bytes
     NONE = 0x08
+    NOT_A_NUMBER = 0x0C
     NUMBER = 0x10
     TEXT = 0x20
     BYTES = 0x30
@@ -151,15 +153,17 @@ cpdef comparable(value):
     if isinstance(value, tuple):  # a named one
         return tuple(each_part(comparable, value))
     if isinstance(value, Decimal):  # comparing a signaling NaN raises
-        return None if value.is_nan() else value
-    return value if value == value else None
+        return NAN if value.is_nan() else value
+    return value if value == value else NAN
 
 
 cpdef bytes sort_key(value):
     """The sort key of a value or a tuple of them. Raises TypeError for a type without an order."""
     cdef long long seconds
-    if type(value) is int or isinstance(value, (int, float)):
+    if type(value) is int:
         return number_key(NUMBER, value)
+    if isinstance(value, (int, float)):
+        return number_key(NUMBER, value) if value == value else bytes([NOT_A_NUMBER])
     if isinstance(value, str):
         return bytes_key(TEXT, utf8_of(value))
     if isinstance(value, timedelta):
@@ -262,14 +266,14 @@ cpdef follow(value, tuple path):
 
 
 cpdef bytes fields_key(list columns, item, element):
-    """The sort keys of an item's fields, or None if one has no place in the order, like NaN.
+    """The sort keys of an item's fields, or None if a property has failed.
 
     A column is `(path, is_in_element, comparable, kinds)`. `comparable` converts values whose
     class is not among `kinds`.
     """
     cdef bytes key = b""
     cdef tuple column
-    cdef bint has_none = False
+    cdef bint has_none = False, has_nan = False
     for column in columns:
         value = follow(element if column[1] else item, column[0])
         if value is None:
@@ -278,7 +282,10 @@ cpdef bytes fields_key(list columns, item, element):
             value = None if value is ... else column[2](value)
             if value is None:
                 return None
+            has_nan |= type(value) is float and value != value
         key += sort_key(value)
+    if has_nan:
+        return b"\xff\xff" + key
     return b"\xff" + key if has_none else key
 
 

@@ -190,7 +190,7 @@ QUIET_MIGRATIONS: Final = 12  # a call that waits for a failed migration is not 
 # checked when it ends, and the entry that reaches this level separates what is shared already.
 JOURNAL: Final = 12
 # A handler fails for a likely mistake, such as an assignment that silently removes a deadline. So
-# does a machine's command that it calls, whose queries also find the items with a None.
+# does a machine's command that it calls, whose queries also find the items with None or NaN.
 REFUSED_MISTAKES: Final = 12
 CATALOG_HISTORY: Final = 12  # the catalog has the migrations that have run, and all commands
 # A machine knows the parts of frozendicts, type variables and a TypedDict's extra items, and stores

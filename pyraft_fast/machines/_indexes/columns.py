@@ -83,8 +83,7 @@ class Column:
 
         self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
         # Values of the classes in `sortable_classes` have a sort key as they are. `comparable`
-        # converts the others. It returns None for a NaN, which has no order and so gets no entry. A
-        # field that is itself None is not converted, and does get an entry.
+        # converts the others.
         self.sortable_classes = ORDERED if self._opaque is None else frozenset()
         self.comparable = comparable if self._opaque is None else self._comparable
 

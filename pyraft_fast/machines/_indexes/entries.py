@@ -20,12 +20,12 @@ from msgspec import inspect as type_info
 
 from pyraft_fast._native._index import SortedEntries, fields_key, follow, prefixes, sort_key
 from pyraft_fast.machines._indexes.columns import ORDERED, Column
-from pyraft_fast.machines._indexes.layers import TOP, Layer, all_between, take
+from pyraft_fast.machines._indexes.layers import TOP, Layer, all_between
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar, TupleCodec
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 
-NONE: Final = sort_key(None)
+UNORDERED: Final = sort_key(None), sort_key(float("nan"))  # these sort first, and lie in no range
 BY_KEY: Final = ("@key",)  # the fields of an index without columns, in which only the keys count
 # A cursor names the class of each value, and may name only these.
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
@@ -92,8 +92,8 @@ class Layout:
         """
         for element in [None] if self.list_path is None else follow(value, self.list_path):
             key = fields_key(self.extractors, value, element)
-            # A key with a None begins with TOP, which `layers.take` has removed from `entry`.
-            if key is not None and entry.startswith(key.removeprefix(TOP)):
+            # A key with None or NaN begins with TOP, which `layers.take` has removed from `entry`.
+            if key is not None and entry.startswith(key.lstrip(TOP)):
                 break
         return [
             convert(follow(element if is_in_element else value, path))
@@ -142,7 +142,8 @@ class Layout:
         keys = [*map(sort_key, fields)]
         # An index by key has `kinds` for its bounds, but no columns: its cursors have only a name.
         expected = self.kinds[: len(self.columns)]
-        if any(key != NONE and key[0] != kind for key, kind in zip(keys, expected, strict=True)):
+        pairs = zip(keys, expected, strict=True)
+        if any(key not in UNORDERED and key[0] != kind for key, kind in pairs):
             raise ValueError(fields)
         return b"".join(keys)
 
@@ -183,7 +184,7 @@ def _key_columns(key_form: ValueType) -> list[Column]:
 
 
 class Entries:
-    """The sorted entries of one index. With `has_none`, a range includes those with a None."""
+    """The sorted entries of one index."""
 
     def __init__(self, layout: Layout, is_unique: bool, name: str = "") -> None:
         self.name = name
@@ -196,17 +197,9 @@ class Entries:
         self.bit = 0  # stands for it in a `FieldWatch`
         self.in_flight: Layer | None = None  # the changes in flight, as of a write's last query
 
-    def take(
-        self, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
-    ) -> list[bytes]:
-        """Up to `limit` entries from `first` up to `end`."""
-        return take(self.sorted, first, end, reverse, limit, has_none)
-
-    def between(
-        self, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
-    ) -> Iterator[bytes]:
-        """Yield all entries from `first` up to `end`."""
-        return all_between(self.sorted, first, end, reverse, has_none)
+    def between(self, first: bytes, end: bytes) -> Iterator[bytes]:
+        """Yield all entries from `first` up to `end` that have neither None nor NaN."""
+        return all_between(self.sorted, first, end)
 
 
 # Bounds and cursors

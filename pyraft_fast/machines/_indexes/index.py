@@ -35,19 +35,19 @@ class Index[V]:
     set, an item appears once for each of its elements.
 
     A subscript selects the items whose first fields equal it, and is an index over the other
-    fields: `by_state["acme", State.OPEN].count()`. None sorts before all other values.
+    fields: `by_state["acme", State.OPEN].count()`. None sorts first, and then NaN.
 
     `low=` and `high=` select a range. They are inclusive, and None means no bound. An item whose
-    field is None lies in no range of that field. With several fields, a bound is a value of the
-    first field or a tuple for the first few. Equal items are in the order of their keys.
+    field is None or NaN lies in no range of that field. With several fields, a bound is a value of
+    the first field or a tuple for the first few. Equal items are in the order of their keys.
 
     To index only some items, let a property return a list, which is empty for the others. If a
     property raises in a write, that write is undone. If it raises for a stored item, so do the
-    queries that could find the item. Items with NaN are never found.
+    queries that could find the item.
 
     With `unique`, a write that leaves two items with the same fields raises `Duplicate`. Any number
-    of items may have None. The check runs when the write returns, so the write can swap two values,
-    but cannot catch the error: look for a conflict with `get` first.
+    of items may have None or NaN. The check runs when the write returns, so the write can swap two
+    values, but cannot catch the error: look for a conflict with `get` first.
 
     Each query checks whether the command has changed the items that it holds. So if you run a query
     in each turn of a long loop, loop over `keys()` rather than `values()`. To replace all items,

@@ -1,8 +1,8 @@
 cimport cython
 
 
-@cython.locals(found=list)
-cpdef list take(entries, bytes first, bytes end, bint reverse, Py_ssize_t limit, bint has_none)
+@cython.locals(found=list, more=list, at=int, mark=bytes)
+cpdef list take(entries, bytes first, bytes end, bint reverse, Py_ssize_t limit, int sequences)
 cpdef tuple rest_of(bytes first, bytes end, bint reverse, bytes last)
 
 

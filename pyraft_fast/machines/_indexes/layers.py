@@ -17,9 +17,14 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._native._index import SortedEntries
 
-# This byte has two uses. In front of an entry, it marks one that has a None among its fields. As
-# the end of a range, `prefix + TOP` is greater than all entries with that prefix.
+# This byte has two uses. In front of an entry, it marks one that has a None among its fields, and
+# twice one with a NaN. As the end of a range, `prefix + TOP` is greater than all entries with that
+# prefix.
 TOP: Final = b"\xff"
+# How many of these sequences of entries a search covers.
+UNMARKED: Final = 1
+WITH_NONE: Final = 2
+WITH_NAN: Final = 3
 PAGE_ENTRIES: Final = 64  # `all_between` takes this many at a time
 RUN_ENTRIES_MIN: Final = 8  # a shorter run of hidden entries is filtered instead of skipped
 
@@ -38,27 +43,28 @@ class EntrySet(Protocol):
 
 
 def take(
-    entries: EntrySet, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
+    entries: EntrySet, first: bytes, end: bytes, reverse: bool, limit: int, sequences: int
 ) -> list[bytes]:
-    """Up to `limit` entries of a range. With `has_none`, it includes those with a None.
+    """Up to `limit` entries of a range, from this many sequences.
 
-    Those are kept apart behind a leading TOP, which we remove to merge them into their places.
+    We remove the leading TOPs, to merge those entries into their places.
     """
     found = entries.between(first, end, reverse, limit)
-    if has_none and (more := entries.between(TOP + first, TOP + end, reverse, limit)):
-        return sorted(found + [entry[1:] for entry in more], reverse=reverse)[:limit]
+    mark = b""
+    for at in range(1, sequences):
+        mark += TOP
+        if more := entries.between(mark + first, mark + end, reverse, limit):
+            found = sorted(found + [entry[at:] for entry in more], reverse=reverse)[:limit]
     return found
 
 
-def all_between(
-    entries: EntrySet, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
-) -> Iterator[bytes]:
-    """Like `take`, but yield all entries of the range."""
-    while page := take(entries, first, end, reverse, PAGE_ENTRIES, has_none):
+def all_between(entries: EntrySet, first: bytes, end: bytes) -> Iterator[bytes]:
+    """Yield all entries of a range that have neither None nor NaN."""
+    while page := take(entries, first, end, False, PAGE_ENTRIES, UNMARKED):
         yield from page
         if len(page) < PAGE_ENTRIES:
             return
-        first, end = rest_of(first, end, reverse, page[-1])
+        first, end = rest_of(first, end, False, page[-1])
 
 
 def rest_of(first: bytes, end: bytes, reverse: bool, last: bytes) -> tuple[bytes, bytes]:

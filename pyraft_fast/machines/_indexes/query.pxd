@@ -16,7 +16,7 @@ cdef class Query:
     cdef OwnLayer _layer
     cdef dict _assigned
     cdef bytes _first, _end
-    cdef bint _includes_none
+    cdef int _sequences
 
     @cython.locals(first=bytes, last=bytes)
     cdef _set_range(self, low, high, tuple subscript)
@@ -31,4 +31,5 @@ cdef class Query:
     cdef list _existing(self, list entries, OwnChanges own, OwnLayer layer)
     @cython.locals(own=OwnChanges, layer=OwnLayer)
     cpdef count(self)
+    @cython.locals(mark=bytes)
     cdef _count_unfiltered(self)

@@ -25,7 +25,15 @@ from pyraft_fast.machines._indexes.entries import (
     read_cursor,
     write_cursor,
 )
-from pyraft_fast.machines._indexes.layers import TOP, EntrySet, rest_of, take
+from pyraft_fast.machines._indexes.layers import (
+    TOP,
+    UNMARKED,
+    WITH_NAN,
+    WITH_NONE,
+    EntrySet,
+    rest_of,
+    take,
+)
 from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
 from pyraft_fast.machines._values.standard_values import standard
 
@@ -55,9 +63,11 @@ class Query:
         if not self._indexer.is_ready or table.transaction.scan_items_max:
             indexer.prepare(index)
 
-        # Items with a None among their fields are in the second sequence of entries. Earlier levels
-        # search that only with a subscript.
-        self._includes_none = bool(subscript) or table.transaction.refuses_mistakes()
+        # Earlier levels find the items with a None only by a subscript, and none with a NaN.
+        if table.transaction.refuses_mistakes():
+            self._sequences = WITH_NAN
+        else:
+            self._sequences = WITH_NONE if subscript else UNMARKED
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
         self._assigned: dict[str, Any] | None = None  # by name, if another dict replaces the table
@@ -106,9 +116,9 @@ class Query:
             )
             return
 
-        # `take` merges both sequences so that None sorts first, but "due until noon" must not
+        # `take` merges the sequences so that None sorts first, but "due until noon" must not
         # include "never due". So if only `high` has the next field, we start at the byte for that
-        # field's kind, which comes after None.
+        # field's kind, which comes after None and NaN.
         if last.startswith(first):
             first = last[: len(first) + 1]
         self._first = first
@@ -290,12 +300,12 @@ class Query:
         first = self._first
         end = self._end
         if own is None or layer is None or not (layer.removed or layer.has_expired):
-            return take(self._source, first, end, reverse, limit, self._includes_none)
+            return take(self._source, first, end, reverse, limit, self._sequences)
 
         existing: list[bytes] = []
         wanted = limit
         while True:
-            some = take(layer, first, end, reverse, wanted, self._includes_none)
+            some = take(layer, first, end, reverse, wanted, self._sequences)
             existing += self._existing(some, own, layer)
             if len(some) < wanted or len(existing) >= limit:
                 return existing[:limit]
@@ -342,8 +352,10 @@ class Query:
 
     def _count_unfiltered(self) -> int:
         count = self._source.count(self._first, self._end)
-        if self._includes_none:
-            count += self._source.count(TOP + self._first, TOP + self._end)
+        mark = b""
+        for _ in range(1, self._sequences):
+            mark += TOP
+            count += self._source.count(mark + self._first, mark + self._end)
         return count
 
     # Pages
@@ -427,7 +439,7 @@ class Query:
     def _start_after(self, cursor: list[Any], reverse: bool) -> None:
         """Narrow the range to the entries that follow a cursor."""
         # Even with a None among the fields, the position has no leading TOP. `take` applies the
-        # range to both sequences of entries, and merges them without that byte. `cursor_prefix`
+        # range to all sequences of entries, and merges them without that byte. `cursor_prefix`
         # gives the fields' sort keys, and `end_of` the rest of an entry, so the item need not exist
         # any more.
         *fields, name = cursor

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
+from math import inf, nan
 from typing import Any
 from uuid import UUID
 
@@ -11,7 +12,7 @@ from pyraft_fast import Index, Machine, read
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster
-from tests.unit.machines.bench import Bench
+from tests.unit.machines.bench import Bench, machine
 
 ANN, BOB = UUID(int=1), UUID(int=2)
 NOON = datetime(2027, 5, 1, 12, tzinfo=UTC)
@@ -58,6 +59,44 @@ def test_an_item_with_none_is_missing_only_from_a_range_of_that_field() -> None:
     for bound in ("low", "high"):
         assert run(lambda m, bound=bound: m.by_shipped.keys(**{bound: NOON})) == ["sent"]
     assert run(lambda m: m.only_shipped.keys()) == ["sent"]
+
+
+@dataclass
+class Reading:
+    sensor: str
+    value: float | None
+
+
+def readings(level: int = LEVEL) -> Bench:
+    index: Index[Reading] = Index("t", "sensor", "value", unique=True)
+    run = Bench(
+        machine({"t": dict[str, Reading], "by": Index[Reading]}, {"by": index}), level=level
+    )
+    values = {"one": 1.0, "nan": nan, "low": -inf, "none": None, "nan too": nan}
+    run(lambda m: m.t.update({key: Reading("a", value) for key, value in values.items()}))
+    return run
+
+
+def test_an_item_with_nan_is_missing_only_from_a_range_of_that_field() -> None:
+    run, order = readings(), ["none", "nan", "nan too", "low", "one"]
+    assert run(lambda m: (m.by.keys(), m.by["a"].count())) == (order, 5)
+    assert run(lambda m: m.by["a"].keys(high=inf)) == ["low", "one"]
+    assert run(lambda m: m.by["a", None].keys()) == ["none"]
+
+    def paged(m: Any, reverse: bool) -> list[str]:
+        pages = [m.by.page_items(limit=1, reverse=reverse)]
+        while pages[-1].next:
+            pages.append(m.by.page_items(after=pages[-1].next, limit=1, reverse=reverse))
+        return [page.items[0][0] for page in pages]
+
+    assert run(lambda m: (paged(m, False), paged(m, True))) == (order, order[::-1])
+    assert run(lambda m: (setattr(m.t["nan"], "value", 2.0), m.by.keys()[-1])[1]) == "nan"
+
+
+def test_a_handlers_entry_of_level_11_finds_no_nan() -> None:
+    run = readings(11)
+    run.store.tracker.is_applying = True
+    assert run.directly(lambda m: (m.by["a"].keys(), m.by.count())) == (["none", "low", "one"], 2)
 
 
 @pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])

@@ -90,10 +90,25 @@ def rank(value: Any) -> Any:
     return value.value if isinstance(value, enum.Enum) else value
 
 
+class Lowest:
+    """Sorts before every number."""
+
+    def __lt__(self, other: object) -> bool:
+        return other is not self
+
+    def __gt__(self, other: object) -> bool:
+        return False
+
+    __le__, __ge__ = __lt__, __gt__
+
+
+NAN = (Lowest(),)
+
+
 def reach(value: Any, path: list[str]) -> set[Any]:
-    """The distinct sort keys of an indexed field. None comes first, and NaN has none."""
+    """The distinct sort keys of an indexed field. None comes first, and then NaN."""
     if type(value) is float and isnan(value):
-        return set()
+        return {NAN}
     if type(value) in (list, tuple, set):
         return {found for one in value for found in reach(one, path)}
     if value is None or not path:
@@ -137,7 +152,9 @@ class PlainIndex:
         keys = [
             key
             for at, key in self.entries()
-            if low <= at and at[: len(high)] <= high and (not is_one_sided or at[len(low)])
+            if low <= at
+            and at[: len(high)] <= high
+            and (not is_one_sided or at[len(low)] not in ((), NAN))
         ]
         return (keys[::-1] if reverse else keys)[:limit]
 
