@@ -54,6 +54,7 @@ def level11_type(form: ValueType) -> ValueType:
         except ConfigError:
             return form
         old.traits.dropped = form.traits.dropped
+        old.hides_changes = old.is_fixed and not form.is_fixed
         _TYPES[form.traits] = old
     return _TYPES[form.traits]
 

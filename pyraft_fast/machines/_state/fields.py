@@ -102,6 +102,6 @@ class StoredFields(StoreView):
             value = form.fetch(default)
             # Hold the copy, so that `self.tags.append(...)` on a default is stored too. A read of a
             # snapshot file never ends, so it would never release its copies.
-            if not form.is_fixed and not self.transaction.is_snapshot:
+            if not self.is_fixed(form) and not self.transaction.is_snapshot:
                 self.held[name] = value
         return value

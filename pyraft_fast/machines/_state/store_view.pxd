@@ -16,6 +16,7 @@ cdef class StoreView(EncodedStore):
     cpdef ValueType codec_of(self, str name)
     cpdef stored_or_default(self, str name)
     cpdef fetch(self, str name)
+    cdef bint is_fixed(self, ValueType form) except -1
     cdef _note_use(self, str name)
     @cython.locals(form=ValueType, notes=Purpose, has_made_up_default=bint)
     cdef _decode(self, str name, stored)

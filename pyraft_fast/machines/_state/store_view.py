@@ -108,12 +108,12 @@ class StoreView(EncodedStore):
                 value = self.transaction.track_unknown().fetch(
                     (self.store_name, name), form, stored
                 )
-            elif form.is_fixed and form.has_records and self.transaction.keeps_fetched:
+            elif self.is_fixed(form) and form.has_records and self.transaction.keeps_fetched:
                 # An immutable value is never held, so `track_unknown` can find it only here.
                 self.transaction.fetched.append((form, value))
 
         # A read of a snapshot file never ends, so it would never release the copies that it held.
-        if not form.is_fixed and not self.transaction.is_snapshot:
+        if not self.is_fixed(form) and not self.transaction.is_snapshot:
             self.held[name] = value
             if self.own_changes is not None:
                 self.own_changes.note_fetch(name, value)
@@ -122,6 +122,13 @@ class StoreView(EncodedStore):
                 if notes.lacks_generated:
                     self.own_changes.note_change(name)
         return value
+
+    def is_fixed(self, form: ValueType) -> bool:
+        """Whether the command need not look for changes inside a value.
+
+        Only a write that every node runs must overlook the same changes as an earlier release.
+        """
+        return form.is_fixed and not (form.hides_changes and self.overlay is not None)
 
     def _keeps_unknown(self) -> bool:
         """Whether the command keeps unknown fields. Reads and dry runs store none, and need not."""
@@ -140,7 +147,7 @@ class StoreView(EncodedStore):
         """
         savepoint = self.transaction.savepoint
         is_inner_read = savepoint is not None and savepoint.is_read
-        return self.overlay is not None and not form.is_fixed and not is_inner_read
+        return self.overlay is not None and not self.is_fixed(form) and not is_inner_read
 
     def refuse_incomplete(self, item: str, name: str | None = None) -> None:
         """Have the generated default of an item stored, and raise TryAgain until it is.
@@ -182,7 +189,7 @@ class StoreView(EncodedStore):
         if self.removed and name in self.removed and self.changes.get(name, GONE) is None:
             del self.changes[name]  # it gets a new position
 
-        if form.is_fixed:
+        if self.is_fixed(form):
             self.changes[name] = self.encode_item(form, name, value)
         else:
             self.list_as_fetched(name)

@@ -84,13 +84,3 @@ def warn_lacking(name: str) -> None:
 def warn_used_up(place: Place, class_name: str) -> None:
     """Report an iterator, of which only the remaining items are stored."""
     place.warn_once("a %s is an iterator, which storing uses up: declare a list", class_name)
-
-
-def warn_unchecked_records(place: Place, declared: str) -> None:
-    """Report records inside a type that pydantic stores, whose changes no schema can detect."""
-    place.warn_once(
-        "%s is stored as pydantic's JSON, so a release that changes its records is not checked, "
-        "and Stored has no effect: a renamed field would read as its default, and records in a "
-        "set would lose a newer release's fields. Keep records in a list or a dict",
-        declared,
-    )

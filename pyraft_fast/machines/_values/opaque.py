@@ -24,7 +24,6 @@ from pyraft_fast.machines._values import losses, models, notices, validation
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.immutable import is_immutable
 from pyraft_fast.machines._values.iterators import listed
-from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.opaque_records import OpaqueRecord, find_records
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
@@ -73,6 +72,7 @@ class Opaque(PseudoScalar):
         records = [node for node in nodes if node.get("type") in RECORD_SCHEMAS]
         self.classes: set[type] = {record.get("cls", dict) for record in records}
         self.has_records = bool(records)
+        self.is_compared = False  # whether the catalog describes those; release 0.11 does not
         self._has_typed_dicts = "typed-dict" in types
         self._has_iterators = "generator" in types
         # pydantic reads both of these types as iterators. `_value_of` makes a list only of an
@@ -100,8 +100,6 @@ class Opaque(PseudoScalar):
             with contextlib.suppress(ValidationError):  # the receiver reports invalid data
                 self._check(value, data, purpose)
 
-        if self.has_records and purpose.is_stored and purpose.is_exact:
-            notices.warn_unchecked_records(self.place, title_of(self.cls))
         if self.has_records and purpose.unknown_fields is not None:
             return self._with_unknown(value, data, purpose.unknown_fields, purpose)
         return data

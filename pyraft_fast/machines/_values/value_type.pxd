@@ -5,4 +5,4 @@ cdef class ValueType(KeyConversions):
     cdef public ValueType declared, level8_type
     cdef public str title
     cdef public tuple declaration
-    cdef public bint is_fixed, differs_at_level_11
+    cdef public bint is_fixed, hides_changes, differs_at_level_11

@@ -84,9 +84,13 @@ class ValueType(KeyConversions):
         self.takes_raw_text = builder.fills_all and traits.is_bytes and kind is not bytes
         if builder.fills_more and not is_argument:
             self.unfilled_root = _unfilled_root(self.declaration)
+        compared = [codec for codec in traits.opaque if codec.has_records and builder.fills_all]
+        for codec in compared:
+            codec.is_compared = True
         self.differs_at_level_11: bool = builder.fills_all and (
             builder.differs_at_level_11
             or builder.fills_more
+            or bool(compared)
             or (self.takes_raw_text and is_argument)
         )
 
@@ -95,6 +99,7 @@ class ValueType(KeyConversions):
         # record, and an opaque class may be mutable although it has a hash.
         may_change = traits.allows_setattr or traits.has_changing_hashables
         self.is_fixed: bool = self.is_frozen and not may_change
+        self.hides_changes = False  # `is_fixed` is an earlier release's mistake; set by `_legacy`
 
         # Below level 9, values must be written as release 0.8 does, and `level8_type` does that. If
         # it needs other codecs than ours, it is None until `_legacy` builds it from `declaration`.

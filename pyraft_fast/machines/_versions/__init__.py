@@ -43,7 +43,8 @@ Three rules for every release
 
 The other modules
 -----------------
-    describing a class     release, class_chain, description, schema, labels, call_types
+    describing a class     release, class_chain, description, schema, labels, call_types,
+                           opaque_contents
     comparing types        compatibility, losses, strict_comparison, alignment, carry_over
     judging a release      plan, transition, verdicts, the modules `*_verdicts`, stored_paths
     on every node          registry, lineage, view_setup, admission, steps, timer_reads

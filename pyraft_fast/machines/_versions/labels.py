@@ -21,12 +21,14 @@ from msgspec import inspect as kinds
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._values.plain import plain, to_json
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._versions.opaque_contents import CONTENTS, contents_of, edits_inside
 
 Labels = dict[str, dict[str, str]]
 # The label that lists the fields of a record which is used as a key, in their order.
@@ -78,6 +80,8 @@ def labels(
                 here[KEY_FIELDS] = f"({', '.join(field.stored_name for field in fields)})"
         if not is_legacy:
             here |= _labels_since_level_9(codec)
+        if isinstance(codec, Opaque) and codec.is_compared:
+            here[CONTENTS] = contents_of(codec)
         if is_argument:
             here |= _argument_labels(codec)
         if is_argument and not is_legacy:
@@ -182,10 +186,17 @@ def relabelings(where: str, old: Labels, new: Labels, verb: str = "stored") -> l
     Renaming a member of an enum is no such change.
     """
     return [
-        _misread(where + path, f"has {name} {verb} as {stored}, but declared as {new[path][name]}")
+        loss
         for path, names in old.items()
         for name, stored in names.items()
-        if new.get(path, {}).get(name, stored) != stored
+        if (declared := new.get(path, {}).get(name, stored)) != stored
+        for loss in (
+            edits_inside(where + path, stored, declared)
+            if name == CONTENTS
+            else [
+                _misread(where + path, f"has {name} {verb} as {stored}, but declared as {declared}")
+            ]
+        )
     ]
 
 

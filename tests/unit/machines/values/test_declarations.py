@@ -115,6 +115,18 @@ def test_a_value_that_does_not_fit_its_variables_default_can_still_be_read() -> 
     assert run(lambda m: m.t.copy()) == {"old": {"tricks": 3}, "new": Dog(3)}
 
 
+def test_a_change_inside_a_frozendict_is_stored_before_the_level_rises() -> None:
+    pets = frozendict[str, Cat]
+    run = Bench(machine({"t": dict[str, pets], "one": pets}), level=11).migrate()
+    run(lambda m: (m.t.update(a=frozendict(tom=Cat())), setattr(m, "one", frozendict(tom=Cat()))))
+    run(lambda m: [setattr(some["tom"], "lives", 1) for some in (*m.t.values(), m.one)])
+    assert run(lambda m: (m.t["a"]["tom"], m.one["tom"])) == (Cat(1), Cat(1))
+
+    run.store.tracker.is_applying = True  # a handler's write must do as in release 0.11
+    run.directly(lambda m: setattr(m.t["a"]["tom"], "lives", 2))
+    assert run.directly(lambda m: m.t["a"]["tom"]) == Cat(1)
+
+
 def test_a_final_field_follows_its_class() -> None:
     def release(limit: int) -> Any:
         hints = {"LIMIT": Final[int], "BARE": Final, "seen": Final[list[int]]}
