@@ -77,7 +77,7 @@ class KeyedView(StoreView):
         name = key_form.name(key)
 
         if key_form.classes and not key_form.root.fits(key):
-            self._refuse_other_class(key)
+            self._refuse_other_class(key, name)
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
@@ -131,14 +131,23 @@ class KeyedView(StoreView):
         name = self._plain_name = encoded.decode("utf-8")
         return name
 
-    def _refuse_other_class(self, key: Any) -> None:
-        """Raise TypeError for a key that only looks like the declared record."""
+    def _refuse_other_class(self, key: Any, name: str) -> None:
+        """Raise TypeError or CommandError for a key that only looks like the declared record."""
         try:
-            self.key_form.plain(key)
+            self.key_form.keep(key)
         except Loss:
             raise
         except (msgspec.ValidationError, TypeError, ValueError):  # fmt: skip
-            pass  # no item has such a key, and `check_new_key` refuses it
+            # Most such keys have a name that no item has, and `check_new_key` refuses them. But a
+            # record of another class in a union has the name of the declared one.
+            if self._is_proper_name(name):
+                self._refuse_changed_key(key, name)
+
+    def _is_proper_name(self, name: str) -> bool:
+        try:
+            return self.key_form.name(self.key_of(name)) == name
+        except (msgspec.DecodeError, TypeError):  # fmt: skip
+            return False
 
     def _refuse_changed_key(self, key: Any, name: str) -> None:
         try:

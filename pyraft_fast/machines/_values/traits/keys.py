@@ -8,7 +8,7 @@ with `==`. For these types, the two can disagree:
     has_spellings        Decimal("1.5") and Decimal("1.50")  also looks under other texts
     has_changing_text    an IPv6 address, in another Python  also looks under other texts
     has_unsortable_sets  a set of sets                       also looks under other texts
-    has_mixed_scalars    7 and "7"                           warns if a key comes back changed
+    has_mixed_scalars    7 and "7"                           refuses a key that would change
     escapes_null         None and "null"                     escapes the string
 """
 

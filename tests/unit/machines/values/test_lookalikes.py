@@ -2,7 +2,7 @@
 
 from collections import Counter, deque
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import date
 from typing import Any
 
@@ -80,6 +80,25 @@ def test_level_8_stores_and_reads_them_as_its_release_did():
 def test_a_record_that_would_lose_its_hash_is_refused():
     with pytest.raises(CommandError, match="a tuple would come back as a list"):
         stored(set[Route], {Route(((1, 2),))})
+
+
+Room, Desk = (make_dataclass(name, [("number", int)], frozen=True) for name in ("Room", "Desk"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "key"),
+    [
+        (Room, lambda cls: cls(1)),
+        (Room | None, lambda cls: cls(1)),
+        (tuple[Room | int, int], lambda cls: (cls(1), 2)),
+    ],
+)
+def test_a_key_of_another_class_replaces_no_item(kind, key):
+    bench = Bench(machine({"t": dict[kind, int]})).migrate()
+    bench(lambda m: m.t.update({key(Room): 1}))
+    with pytest.raises((CommandError, TypeError), match="would come back as"):
+        bench(lambda m: m.t.update({key(Desk): 2}))
+    assert bench(lambda m: m.t.copy()) == {key(Room): 1}
 
 
 @pytest.mark.parametrize(
