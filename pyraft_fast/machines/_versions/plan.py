@@ -81,7 +81,10 @@ class Plan:
         lineage = self.transition.lineage
         if not own.exist or (lineage.program.is_copy and not self.transition.is_migration):
             return ""
-        others = (other for other in lineage.program.lineages.values() if other is not lineage)
+        others = [other for other in lineage.program.lineages.values() if other is not lineage]
+        # Others matter only if data vanish. Many new machines must not all plan for each other.
+        if not (own.removed or any(map(_may_remove, others)) or lineage.program.abandoned()):
+            others = []
         plans = [next_plan(other) for other in others if not other.awaited()]
         changes = [
             rename_verdicts.changes_in(plan.transition, plan.verdicts)
@@ -97,8 +100,20 @@ class Plan:
 
 def next_plan(lineage: Lineage) -> Plan | None:
     """The plan of the class that is in charge or about to take over, if the program has one."""
-    release = lineage.next or lineage.releases.get(lineage.active)
+    release = _next_release(lineage)
     return None if release is None else Plan(lineage, release)
+
+
+def _next_release(lineage: Lineage) -> Release | None:
+    return lineage.next or lineage.releases.get(lineage.active)
+
+
+def _may_remove(lineage: Lineage) -> bool:
+    """Whether the stored data may have a path that the next class lacks."""
+    if not lineage.entry.version and len(lineage.releases) == 1:
+        return False  # no other class describes them
+    release = _next_release(lineage)
+    return release is not None and lineage.entry_for(release).schema != release.schema
 
 
 def conflict_of(lineage: Lineage, release: Release) -> tuple[str, str]:

@@ -9,6 +9,7 @@ from msgspec import defstruct
 from pyraft_fast import Stored, read, write
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._versions import field_verdicts
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Base, Bench, machine
@@ -113,3 +114,12 @@ def test_the_names_and_types_of_a_records_fields_do_not_matter():
     assert not refusals(run, machine({"t": dict[str, stated]}))
     after = Bench(machine({"t": dict[str, stated]}), before=run).migrate()
     assert not refusals(after, first), "euros get their data back"
+
+
+def test_new_machines_are_each_compared_once(monkeypatch):
+    body = {"__annotations__": {"t": dict[str, int]}}
+    bench = Bench(*(type(f"M{at}", (Base,), body, name=f"m{at}") for at in range(10)))
+    compared = []
+    monkeypatch.setattr(field_verdicts, "compare", lambda *given: compared.append(given) or ())
+    bench.versions.examine()
+    assert len(compared) == 10
