@@ -20,7 +20,13 @@ class PasswordFile:
         self._users = users
         load = partial(read_password_file, file)
         self._text: Reloadable[str] = Reloadable(
-            "password", load, self._check, lambda: [file], warn, known=users.own_password
+            "password",
+            load,
+            self._check,
+            lambda: [file],
+            warn,
+            known=users.own_password,
+            retries_at_once=True,  # the remedy for a refusal may be a command
         )
         self.refresh()
 

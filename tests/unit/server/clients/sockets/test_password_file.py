@@ -81,9 +81,8 @@ def test_a_spoilt_file_locks_nobody_out(node: FakeNode, file: Path, text: str, r
 
 
 def test_a_change_is_refused_while_a_rule_keeps_the_old_password(
-    node: FakeNode, file: Path, monkeypatch: pytest.MonkeyPatch
+    node: FakeNode, file: Path
 ) -> None:
-    monkeypatch.setattr(reloadable, "RETRY_SECONDS", 0.0)
     with node.client() as client:
         client.ask("AUTH spring")
         assert client.ask("ACL SETUSER default >spring") == "OK"
