@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.urls import (
     MALFORMED,
+    MALFORMED_UNIX,
     TLS_SCHEMES,
     UNIX,
     escape_credentials,
@@ -52,6 +53,8 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
     files: dict[str, str] = {}
     has_tls = tls is not None
     for text in listed:
+        if text.startswith(("/", "unix:/")) and not text.startswith(UNIX):
+            raise ConfigError(MALFORMED_UNIX)
         if "://" not in text:
             found.members.append(parse_address(text, DEFAULT_HOST))
             continue

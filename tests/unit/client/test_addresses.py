@@ -51,7 +51,17 @@ def test_a_unix_socket_is_named_as_in_redis_py(url: str, found: tuple[object, ..
     assert (read_member(str(member)), other) == (member, ("b", 1))
 
 
-@pytest.mark.parametrize("url", ["unix://run/a.sock", "unix://", "unix:///a?db=x", "unix:///a?b=1"])
+@pytest.mark.parametrize(
+    "url",
+    [
+        "unix://run/a.sock",
+        "unix://",
+        "unix:///a?db=x",
+        "unix:///a?b=1",
+        "/run/a.sock",
+        "unix:/run/a.sock",
+    ],
+)
 def test_a_malformed_url_of_a_socket_is_refused(url: str) -> None:
     with pytest.raises(ConfigError, match="ABSOLUTE/PATH"):
         read_members(url, None)
