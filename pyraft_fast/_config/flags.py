@@ -140,7 +140,7 @@ class _ShortHelp(argparse.Action):
         others = [
             name
             for action in parser._actions
-            if action.help != argparse.SUPPRESS
+            if action.help != argparse.SUPPRESS and action is not self
             for name in action.option_strings
             if name not in usual
         ]

@@ -63,8 +63,8 @@ class PaidHall(Hall, name="hall"):
         return booking
 
     @write
-    def rename(self, guest: str, seat: str) -> None:
-        self.seats[seat].guest = guest
+    def rename(self, seat: str, guest: str, title: str) -> None:
+        self.seats[seat].guest = f"{title} {guest}"
 
     @write
     def sell(self, seat: str, guest: str) -> None:

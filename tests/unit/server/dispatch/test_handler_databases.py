@@ -35,7 +35,9 @@ def node(tmp_path: Path) -> Iterator[RaftNode]:
 
 @pytest.fixture
 def client(node: RaftNode) -> Iterator[redis.Redis]:
-    with redis.Redis("127.0.0.1", node.engine.port, db=1, decode_responses=True) as client:
+    # After its usual timeout, redis-py would send a write again.
+    options = {"db": 1, "decode_responses": True, "socket_timeout": None}
+    with redis.Redis("127.0.0.1", node.engine.port, **options) as client:
         yield client
 
 
