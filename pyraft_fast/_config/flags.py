@@ -29,7 +29,6 @@ USUAL_FLAGS: Final = {
     "--maxmemory BYTES": "memory that this node may use, such as 2gb",
     "--requirepass-file FILE": "password that clients must give",
     "--cluster-secret-file FILE": "secret that other nodes must know",
-    "-loglevel LEVEL": "debug, info, warning or error",
     "--help-all": "explain all flags, these too:",
 }
 HELP_COLUMNS: Final = 100
