@@ -60,6 +60,7 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
     # remains, the `Stored(name=...)` annotations that matter are those inside its records.
     stated = release.shape.stated if form is None else form.traits.stated
     evolution = Evolution(entry.removed, stated, release.dropped)
+    evolution.has_whole_decimals = entry.history is not None
 
     if old is None:  # the field is new, or returns after a removal
         evolution.bring_back(field, new[field])

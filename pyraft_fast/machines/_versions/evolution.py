@@ -49,6 +49,7 @@ class Evolution:
         self._stated = stated
         self._dropped = dropped
         self._advice = AnnotationAdvice(left_behind, stated)
+        self.has_whole_decimals = True  # they are stored as ints, which needs level 12
         self.losses: list[Loss] = []  # why the class cannot use the data
         self.doubts: list[Loss] = []
         self.removed: dict[str, Type] = {}  # the fields that the class lacks, by path
@@ -98,7 +99,7 @@ class Evolution:
     ) -> None:
         """Note `loss` as a loss or a doubt, if the `added` alternatives do not make up for it."""
         # Whole Decimals are stored as ints, which the earlier release can read.
-        is_fraction = (gone, added) == (["int"], ["Decimal"])
+        is_fraction = self.has_whole_decimals and (gone, added) == (["int"], ["Decimal"])
         if "int" in gone and new.keys() & {"float", "Decimal"}:
             gone.remove("int")
             if "float" in new:
