@@ -33,6 +33,10 @@ class Parameter(NamedTuple):
         is_from_python = True
         return parse(word, is_from_python)
 
+    def parse_stored(self, word: Any) -> Any:
+        """Like `parse_python`, for an argument that an earlier release may have put in a timer."""
+        return self.parse_python(word) if self.intake is None else self.intake.accept_stored(word)
+
 
 class Method(NamedTuple):
     """One command of a machine."""

@@ -17,12 +17,12 @@ import msgspec
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.mistakes import check_finished
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.plain import decode, encode, plain
-from pyraft_fast.machines._values.purpose import CONVERTED_CALL, STORE
+from pyraft_fast.machines._values.purpose import CALL, CONVERTED_CALL, STORE
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import Record, records_in
@@ -40,7 +40,12 @@ class TimerCalls:
         """Return the words to store for a call. Raises if the write would refuse them."""
         method = self._method_for_level(command)
         words = method.words(args, kwargs, is_stored=True)[1:]
-        self.parse(command, words)  # a mistake shows now, and not when the timer is due
+        # A mistake shows now, and not when the timer is due. A dict in place of a pydantic record
+        # is stored as the instance that it makes, since validators cannot change a stored one.
+        values = self.parse(command, words, is_new=True)
+        for form, at in _with_records(method, words):
+            if form.traits.has_validators and not _is_read_as(method, at, words[at], values[at]):
+                words[at] = form.word(values[at])
 
         # The running write may pass on a record that it has fetched with unknown fields. The object
         # does not hold those, but the transaction has saved them, and `restore` adds them to the
@@ -63,7 +68,7 @@ class TimerCalls:
             self._transaction.note_unknown(form, timer.arguments[at], arguments[at])
         check_finished(self._functions[timer.command](machine, *arguments))
 
-    def parse(self, command: str, words: list[Any]) -> list[Any]:
+    def parse(self, command: str, words: list[Any], is_new: bool = False) -> list[Any]:
         """Parse a timer's words. Raises CommandError, as for a call from outside."""
         method = self.writes.get(command)
         if method is None:
@@ -75,9 +80,8 @@ class TimerCalls:
         parameters = list(method.parameters)
         if method.more is not None:  # `*args` takes the remaining words
             parameters += [method.more] * (len(words) - count)
-        values = [
-            parameter.parse_python(word) for parameter, word in zip(parameters, words, strict=False)
-        ]
+        parse = Parameter.parse_python if is_new else Parameter.parse_stored
+        values = [*map(parse, parameters, words)]
 
         for form, at in _with_records(method, words):
             for record in records_in(form.codec, words[at], values[at]):
@@ -131,6 +135,11 @@ class TimerCalls:
 
         for form, at in _with_records(self._method_for_level(command), words):
             if form.traits.has_defaults:
+                # Validators in annotations run when the timer does, so we must not store their
+                # result too. Only pydantic's records may need them to be read at all.
+                if form.traits.has_validators and not form.traits.has_pydantic_records:
+                    values[at] = form.codec.lift(_as_stored(words[at]), CALL)
+
                 # Encoding the decoded value adds its defaults, but loses its unknown fields. So we
                 # note those first, and put them back afterwards.
                 unknown.note(form, words[at], values[at])
@@ -145,6 +154,17 @@ class TimerCalls:
         method = self.writes[command]
         is_current = all(rules.writer_of(form) is form for form in method.forms)
         return method if is_current else method.with_types(rules.writer_of)
+
+
+def _is_read_as(method: Method, at: int, word: Any, value: Any) -> bool:
+    """Whether a word at this position gives `value` once it is stored."""
+    parameters = [parameter for parameter in (*method.parameters, method.more) if parameter]
+    parameter = parameters[min(at, len(parameters) - 1)]
+    try:
+        stored = parameter.parse_stored(word)
+    except CommandError:
+        return False
+    return bool(parameter.form.plain(stored) == parameter.form.plain(value))
 
 
 def _as_stored(data: Any) -> Any:

@@ -19,7 +19,13 @@ import msgspec
 from pyraft_fast.machines._values.conversions.words import PREPARED
 from pyraft_fast.machines._values.messages import misfit
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import ARGUMENT, NEW_ARGUMENT, NEW_TEXT, Purpose
+from pyraft_fast.machines._values.purpose import (
+    ARGUMENT,
+    NEW_ARGUMENT,
+    NEW_TEXT,
+    TIMER_ARGUMENT,
+    Purpose,
+)
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -98,6 +104,10 @@ class ArgumentIntake:
     def accept(self, word: Any, is_typed: bool) -> Any:
         """Return a word's value, after constraints and validators. Raises CommandError."""
         return self._parse(word, NEW_ARGUMENT if is_typed else NEW_TEXT)
+
+    def accept_stored(self, word: Any) -> Any:
+        """Like `accept`, for the word of a waiting timer."""
+        return self._parse(word, TIMER_ARGUMENT)
 
     def _parse(self, word: Any, purpose: Purpose) -> Any:
         try:

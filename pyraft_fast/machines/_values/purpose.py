@@ -125,6 +125,9 @@ TEXT: Final = Purpose("call", "argument", "text")
 # Reading them when they first arrive, which also checks their constraints.
 NEW_ARGUMENT: Final = Purpose("call", "argument", "zones", "limits")
 NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
+# Reading those of a waiting timer, whose records have been through their validators already.
+# `PydanticCodec` recognizes it by identity.
+TIMER_ARGUMENT: Final = Purpose(*NEW_ARGUMENT.rules)
 # Reading the fields of an argument that pydantic checks as a whole.
 INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
 # Finding out whether an argument lacks a generated default.

@@ -155,6 +155,18 @@ def _migrated_timers(
             f"timers for {command}()", *(f"{loss}; {converting}" for loss in losses[command])
         )
 
+    # If `Order.price` now means cents in `orders`, it must do so in a timer's `Order` too.
+    converted = transition.converted_classes
+    for command in sorted(waiting.keys() & served):
+        classes = (cls for form in methods[command].forms for cls in form.classes)
+        if not losses.get(command) and (shared := [cls for cls in classes if cls in converted]):
+            yield refused(
+                f"timers for {command}()",
+                f"{table.store_name} has no converter, but its timers for {command!r} hold "
+                f"{shared[0].__name__} like {transition.lineage.name}.{converted[shared[0]]}; "
+                f"{converting}, which may return them as they are",
+            )
+
     unserved = sorted(waiting.keys() - served)
     for command in unserved:
         # We name all of them, since one converter has to deal with the whole field.

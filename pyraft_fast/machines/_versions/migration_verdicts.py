@@ -117,10 +117,9 @@ def _unconverted(transition: Transition) -> Iterator[Verdict]:
                 "that no other converter has",
             )
 
-    # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
-    # means cents in `orders`, it must do so in `archive` too, and in another machine's queue.
-    forms = shape.value_types
-    converted = {forms[name].classes[0]: name for name in shape.converters if forms[name].classes}
+    # If `Order.price` now means cents in `orders`, it must do so in `archive` too, and in another
+    # machine's queue.
+    converted = transition.converted_classes
     for other in lineage.program.lineages.values() if converted else ():
         release = transition.release if other is lineage else other.newest
         for field, form in release.shape.value_types.items():

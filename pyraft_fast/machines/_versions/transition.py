@@ -58,6 +58,12 @@ class Transition:
         }
         return [by_version[at] for at in sorted(by_version) if 1 < at <= self.old_version]
 
+    @cached_property
+    def converted_classes(self) -> dict[type, str]:
+        """The outermost record class of each field that is converted, with that field's name."""
+        forms = self.release.shape.value_types
+        return {forms[name].classes[0]: name for name in self.converters if forms[name].classes}
+
     def store_name(self, field: str) -> str:
         return f"{self.lineage.name}.{field}"
 

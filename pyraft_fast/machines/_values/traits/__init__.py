@@ -28,8 +28,10 @@ class Traits(MutabilityTraits, KeyTraits, StorageTraits, WordTraits, AnswerTrait
     def __init__(self, root: Codec, has_limits: bool, has_validators: bool) -> None:
         super().__init__(root)
         self.has_limits = has_limits
-        has_pydantic_records = any(isinstance(record, PydanticCodec) for record in self.records)
-        self.has_validators = has_validators or has_pydantic_records
+        self.has_pydantic_records = any(
+            isinstance(record, PydanticCodec) for record in self.records
+        )
+        self.has_validators = has_validators or self.has_pydantic_records
 
         # The paths of removed fields whose data are to be deleted, such as ".lines[].note". The
         # machine that declares this type adds them from its `drops`.

@@ -10,7 +10,8 @@ from typing import Annotated, Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import create_model
+from pydantic import AfterValidator, create_model
+from pydantic.dataclasses import dataclass as validated
 
 from pyraft_fast import Index, Machine, Stored, Table, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
@@ -660,6 +661,60 @@ def test_a_record_in_a_timer_keeps_the_first_default_of_a_new_field() -> None:
         cluster.upgrade(third := timed(account(("note", str, ""), ("fee", int, 5))))
         cluster.pass_time(101)
         assert cluster[third].get() == ["Account(cents=1, note='kept', fee=1)"]
+
+
+def doubling(*fields: Any) -> Any:
+    """A pydantic dataclass whose validator doubles its `cents`."""
+    cents = Annotated[int, AfterValidator(lambda cents: 2 * cents)]
+    return validated(make_dataclass("Fee", [("cents", cents), *fields]))
+
+
+@pytest.mark.parametrize("zone", [UTC, ZoneInfo("Europe/Paris")])
+def test_a_pydantic_dataclass_in_a_timer_can_gain_a_field(zone) -> None:
+    old, new = doubling(("due", datetime)), doubling(("due", datetime), ("note", str, ""))
+    due = datetime(2026, 7, 1, tzinfo=zone)
+    with Cluster(first := timed(old), nodes=1) as cluster:
+        cluster[first].plan(old(5, due))
+        cluster.upgrade(second := timed(new))
+        cluster.pass_time(101)
+        assert cluster[second].get() == [repr(new(5, due))]
+
+
+def test_a_validator_runs_once_on_a_timer_whose_plain_dataclass_gains_a_field() -> None:
+    cents = ("cents", Annotated[int, AfterValidator(lambda cents: 2 * cents)])
+    old, new = make_dataclass("Fee", [cents]), make_dataclass("Fee", [cents, ("note", str, "")])
+    body = {"plan": write(lambda self: self.timers.after(100).fire(old(5)))}
+    with Cluster(first := timed(old, body), nodes=1) as cluster:
+        cluster[first].plan()
+        cluster.upgrade(second := timed(new, body))
+        cluster.pass_time(101)
+        assert cluster[second].get() == [repr(new(10))]
+
+
+def test_a_dict_for_a_pydantic_dataclass_in_a_timer_is_validated_once() -> None:
+    fee = doubling(("note", str, ""))
+    body = {"plan": write(lambda self: self.timers.after(100).fire({"cents": 5}))}
+    with Cluster(kind := timed(fee, body), nodes=1) as cluster:
+        cluster[kind].plan()
+        cluster.pass_time(101)
+        assert cluster[kind].get() == [repr(fee(5))]
+
+
+def test_a_timer_that_keeps_the_old_unit_of_a_converted_class_is_refused() -> None:
+    old, new = account(), account()
+
+    def billing(kind, body=(), **options):
+        methods = {"fire": write(typed(lambda self, value: None, value=kind))}
+        return machine({"t": dict[str, kind], "timers": Timers}, methods | dict(body), **options)
+
+    before = Bench(first := billing(old)).migrate()
+    before(lambda m: (m.t.update(a=old(9)), m.timers.after(100).fire(old(9))))
+    body = {"step": converts("t")(typed(lambda value: new(value.cents * 100), value=old))}
+    options = {"version": 2, "since": 1, "earlier": [first]}
+    with pytest.raises(CommandError, match=r"hold Account like m\.t.*@converts\('timers'\)"):
+        Bench(billing(new, body, **options), before=before).migrate()
+    body["keep"] = converts("timers")(typed(lambda timer: timer, timer=Timer))
+    assert Bench(billing(new, body, **options), before=before).migrate().lineage.version == 2
 
 
 def with_archive(kind, *converted: str) -> Bench:
