@@ -61,18 +61,23 @@ class IndexBinding:
         """Whether the running command's level lets it fail for a likely mistake."""
         return bool(self.indexer.table.transaction.refuses_mistakes())
 
-    def unnamed_bounds(self, given: tuple[Any, ...], high: Any) -> tuple[Any, Any]:
-        """Raise TypeError for `by_author.keys(7)`, which reads like a lookup.
+    def range_of(self, bounds: tuple[Any, ...], low: Any, high: Any) -> tuple[Any, Any]:
+        """Return the two ends of a range that has positional `bounds`.
 
-        In a log entry of an earlier level it means "from 7 on", so there we return both bounds.
+        Raises TypeError for `by_author.keys(7)`, which reads like a lookup. In a log entry of an
+        earlier level, that means "from 7 on".
         """
-        if self.refuses_mistakes() or len(given) > 2:
-            name = self.entries.name
+        name = self.entries.name
+        if low is not None or len(bounds) + (high is not None) > 2:
+            raise TypeError(f"a range of {name} has two bounds, `low` and `high`")
+        if len(bounds) == 2:
+            return bounds
+        if high is None and self.refuses_mistakes():
             raise TypeError(
-                f"a query of {name} takes no positional value. To select by a value, write "
-                f"{name}[value].values(); for a range, {name}.values(low=first, high=last)"
+                f"a query of {name} takes no lone positional value. To select by a value, write "
+                f"{name}[value].values(); for a range, {name}.values(low=first)"
             )
-        return given[0], given[1] if len(given) == 2 else high
+        return bounds[0], high
 
     def check_range(self, low: Any, high: Any, selected_fields: int) -> None:
         """Raise TypeError for a range of numbers or addresses that are sorted by their text.

@@ -6,7 +6,7 @@ copy that is bound to that node's table. Its methods each build one `Query`, whi
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Never
+from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.binding import IndexBinding
@@ -133,7 +133,7 @@ class Index[V]:
 
     def values(
         self,
-        *unnamed: Never,
+        *bounds: Any,
         low: Any = None,
         high: Any = None,
         limit: int | None = None,
@@ -141,11 +141,11 @@ class Index[V]:
         reverse: bool = False,
     ) -> list[V]:
         """The values from `low` to `high`, after the first `offset`. A write may change them."""
-        return self._query(low, high, unnamed).values(reverse, limit, offset)
+        return self._query(low, high, bounds).values(reverse, limit, offset)
 
     def keys(
         self,
-        *unnamed: Never,
+        *bounds: Any,
         low: Any = None,
         high: Any = None,
         limit: int | None = None,
@@ -153,11 +153,11 @@ class Index[V]:
         reverse: bool = False,
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        return self._query(low, high, unnamed).keys(reverse, limit, offset)
+        return self._query(low, high, bounds).keys(reverse, limit, offset)
 
     def items(
         self,
-        *unnamed: Never,
+        *bounds: Any,
         low: Any = None,
         high: Any = None,
         limit: int | None = None,
@@ -165,12 +165,12 @@ class Index[V]:
         reverse: bool = False,
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
-        query = self._query(low, high, unnamed)
+        query = self._query(low, high, bounds)
         return [*map(query.item, query.names(reverse, limit, offset))]
 
-    def count(self, *unnamed: Never, low: Any = None, high: Any = None) -> int:
+    def count(self, *bounds: Any, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return self._query(low, high, unnamed).count()
+        return self._query(low, high, bounds).count()
 
     def get(self, value: Any = ...) -> V | None:
         """The first item that has this value, or None. A subscript's `get` needs no value.
@@ -194,7 +194,7 @@ class Index[V]:
 
     def page(
         self,
-        *unnamed: Never,
+        *bounds: Any,
         low: Any = None,
         high: Any = None,
         after: str | None = None,
@@ -211,12 +211,12 @@ class Index[V]:
         The cursor reveals the key and the indexed fields of the last item that was returned, and
         nothing of those that `where` has rejected. An invalid cursor raises `InvalidCursor`.
         """
-        query = self._query(low, high, unnamed)
+        query = self._query(low, high, bounds)
         return Page(*query.page(query.fetch, after, limit, reverse, where))
 
     def page_items(
         self,
-        *unnamed: Never,
+        *bounds: Any,
         low: Any = None,
         high: Any = None,
         after: str | None = None,
@@ -225,13 +225,13 @@ class Index[V]:
         where: Where[V] = None,
     ) -> Page[tuple[Any, V]]:
         """Like `page`, with pairs of key and value."""
-        query = self._query(low, high, unnamed)
+        query = self._query(low, high, bounds)
         return Page(*query.page(query.item, after, limit, reverse, where))
 
-    def _query(self, low: Any, high: Any, unnamed: tuple[Any, ...] = ()) -> Query:
+    def _query(self, low: Any, high: Any, bounds: tuple[Any, ...] = ()) -> Query:
         binding = self._binding
-        if unnamed:
-            low, high = binding.unnamed_bounds(unnamed, high)
+        if bounds:
+            low, high = binding.range_of(bounds, low, high)
         # Some types, such as IP addresses, are sorted by their text, in which 10 comes before 9.
         # `check_range` refuses a range over such a field.
         if binding.has_text_order:
