@@ -100,9 +100,19 @@ def test_a_handlers_entry_of_level_11_finds_no_nan() -> None:
 
 
 @pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
-def test_a_bound_needs_its_name(method: str) -> None:
+def test_a_lone_bound_needs_its_name(method: str) -> None:
     with pytest.raises(TypeError, match=r"write by_customer\[value\].values\(\)"):
         shop()(lambda m: getattr(m.by_customer, method)(ANN))
+    with pytest.raises(TypeError, match="has two bounds"):
+        shop()(lambda m: getattr(m.by_customer, method)(ANN, low=ANN))
+
+
+def test_two_bounds_are_a_range_without_their_names() -> None:
+    run = shop()
+    named = run(lambda m: m.by_customer.keys(low=ANN, high=ANN))
+    assert 0 < len(named) < run(lambda m: m.by_customer.count())
+    assert run(lambda m: m.by_customer.keys(ANN, ANN)) == named
+    assert run(lambda m: m.by_customer.keys(ANN, high=ANN)) == named
 
 
 def test_a_handlers_entry_of_level_11_keeps_its_results() -> None:
