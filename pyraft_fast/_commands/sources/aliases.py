@@ -211,7 +211,7 @@ class Aliases:
         return []
 
     def _of_parameter(self, variable: Variable, use: Place) -> list[Path]:
-        """What all calls pass. A helper that gets lasting objects only at times has no path."""
+        """Return the paths that the calls pass, or none if only some pass lasting objects."""
         module, function, name = variable
         if isinstance(default_of(function, name), (ast.Dict, ast.List)):  # all calls share it
             return [Path(variable, (), use)]

@@ -253,7 +253,7 @@ class _Keeping:
         return any(self._is_stored(module, argument) for argument in arguments)
 
     def _holders(self, module: SourceModule, value: ast.AST) -> Iterator[Path]:
-        """Where else a value is, as that of `cart` after `CARTS[user] = cart`."""
+        """Yield the other places of a value, such as that of `cart` after `CARTS[user] = cart`."""
         yield from self._aliases.paths(module, value)
         if isinstance(value, ast.Name):
             variable = module.variable(value)
@@ -266,7 +266,7 @@ class _Keeping:
 
 @lru_cache(maxsize=256)
 def _kept_in(names: Names, module: SourceModule) -> list[Kept]:
-    """What any code of a module keeps. All handlers share the result."""
+    """Find the values that any of a module's code keeps. All handlers share the result."""
     if ".data" not in module.text:
         return []
     nothing = Reached(names, [], [])

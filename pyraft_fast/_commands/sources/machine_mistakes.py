@@ -120,8 +120,9 @@ class _Search:
     def _mistakes_of_factory(self, module: SourceModule, factory: ast.AST) -> Iterator[Mistake]:
         if isinstance(factory, ast.Attribute):  # `default_factory=current_user.get`
             yield from filter(None, [self._mistake_of_method(module, factory.value, factory.attr)])
-        # A factory that makes a record of its own class would lead back here.
-        for meaning in self._reached.meanings(module, factory) if self._depth < ALIASES_MAX else ():
+        if self._depth >= ALIASES_MAX:  # a factory may make a record of its own class
+            return
+        for meaning in self._reached.meanings(module, factory):
             if not isinstance(meaning, str) and isinstance(meaning[1], CALLABLES):
                 search = _Search(self._names, self._code, [meaning], [], self._depth + 1)
                 yield from (mistake for mistake, _ in search.mistakes())
@@ -212,7 +213,9 @@ class _Search:
 
     def _has_lasting_self(self, method: ast.AST, depth: int) -> bool:
         """Whether a method is called on a lasting object, as in `IDS.take()`."""
-        for module, call in self._reached.calls.get(method, ()) if depth < ALIASES_MAX else ():
+        if depth >= ALIASES_MAX:
+            return False
+        for module, call in self._reached.calls.get(method, ()):
             match call:
                 case ast.Call(ast.Attribute(ast.Name("self"))):
                     caller = next(module.scopes(call))

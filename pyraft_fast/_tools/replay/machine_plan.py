@@ -111,7 +111,9 @@ class MachinePlan:
     def _rewrites(self, stores: Mapping[Any, Mapping[str, Any]]) -> Iterator[str]:
         """Say how many items of each dict are stored anew, and what memory that takes."""
         transition = self._transition
-        for field in transition.release.tables if transition.old_version else ():
+        if not transition.old_version:
+            return
+        for field in transition.release.tables:
             name = transition.store_name(field)
             old, new = self._old_stores.get(name, {}), stores.get(name, {})
             is_converted = field in transition.converters

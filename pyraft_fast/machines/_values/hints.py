@@ -251,9 +251,11 @@ def _bindings_of(owner: Any, fills_all: bool) -> Iterator[tuple[Any, dict[Any, A
 
 def _matched(variables: tuple[Any, ...], args: tuple[Any, ...]) -> dict[Any, Any]:
     """Pair a class's variables with its arguments. A `*Ts` gets a tuple of those left over."""
+    if not args:
+        return {}
     given: dict[Any, Any] = {}
     rest = [*args]
-    for at, variable in enumerate(variables if args else ()):
+    for at, variable in enumerate(variables):
         if isinstance(variable, TypeVarTuple):
             count = len(rest) - len(variables[at + 1 :])
             given[variable], rest = tuple(rest[:count]), rest[count:]

@@ -177,7 +177,9 @@ class Evolution:
         """
         path = where + part
         self.doubts.append(Loss(Cause.REQUIRED, path, f"{path} has no default any more"))
-        for other in gone if "None" in new and part.startswith(".") else ():
+        if "None" not in new or not part.startswith("."):
+            return
+        for other in gone:
             problem = f"this release removes {where}{other}, but {path} is still None"
             advice = (
                 f"fill it first, or give it its default again if it does not replace {other[1:]}"

@@ -120,7 +120,9 @@ def _unconverted(transition: Transition) -> Iterator[Verdict]:
     # If `Order.price` now means cents in `orders`, it must do so in `archive` too, and in another
     # machine's queue.
     converted = transition.converted_classes
-    for other in lineage.program.lineages.values() if converted else ():
+    if not converted:
+        return
+    for other in lineage.program.lineages.values():
         release = transition.release if other is lineage else other.newest
         for field, form in release.shape.value_types.items():
             shared = [cls for cls in form.classes if cls in converted and cls is not Timer]

@@ -49,7 +49,7 @@ class Transition:
     def past(self) -> list[Steps]:
         """The migrations that the data have been through, oldest first.
 
-        Where the catalog does not know one, we rely on the program's class of that version.
+        If the catalog does not know one, we rely on the program's class of that version.
         """
         history = self.old_entry.history
         known = [one.steps for one in self.lineage.releases.values() if not one.steps.is_empty]

@@ -6,7 +6,7 @@ changes, we work out what it means for each view, and leave the result in the vi
 - `is_incomplete`: an item may lack a generated default, and a read that meets one gets TryAgain.
 - `defaults` and `first_defaults` give missing values the default that they have had so far.
 - `conversion` finds an item's converted value while the store still has the old one.
-- Where an int has become a Decimal, whole numbers are still stored as ints.
+- After an int has become a Decimal, whole numbers are still stored as ints.
 - `may_drop`: writes delete the records' fields that `drops` names.
 - `retyped` has the empty fields whose type this class changes. Writes to them get TryAgain until
   the class is recorded, since other nodes could not read the values.

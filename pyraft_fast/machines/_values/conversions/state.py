@@ -145,7 +145,7 @@ class StateConversions(BaseConversions):
         try:
             return self._from_bytes(stored, purpose)
         except msgspec.ValidationError:
-            # Where release 0.11 takes a type variable for `Any`, it stores values of any type.
+            # Release 0.11 takes some type variables for `Any`, and stores any value there.
             if self.unfilled_root is None:
                 raise
             return self.unfilled_root.lift(decode(stored), purpose)
