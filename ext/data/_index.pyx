@@ -1,4 +1,4 @@
-# cython: language_level=3, auto_pickle=False, autotestdict=False
+# cython: language_level=3, auto_pickle=False, autotestdict=False, cdivision=True
 """The entries of an index, as bytes that sort as their values do, and a sorted set of them.
 
     entry = sort keys of the fields | sort key of the item's key | its name | 0 | the name's length
@@ -7,17 +7,23 @@ A sort key begins with a byte for its kind, and is never the start of another on
 whose fields begin with `prefix` lie between `prefix` and `prefix + b"\\xff"`. An entry in which a
 field is None has that byte in front, so these entries form a second sequence behind the others.
 Those with a NaN have it twice, and form a third.
+
+An entry is read from its end, and its last byte tells two other forms:
+
+    ... | sort key of an int key | NAME_IS_NUMBER
+    an entry as above | 0 | the text of a number to add up | HAS_SUMMAND
 """
 
 cimport cython
-from cpython.bytearray cimport PyByteArray_Resize
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.datetime cimport timedelta_days, timedelta_microseconds, timedelta_seconds
 from cpython.long cimport PyLong_AsLongLongAndOverflow
+from cpython.mem cimport PyMem_RawFree, PyMem_RawRealloc
 from cpython.unicode cimport PyUnicode_AsEncodedString, PyUnicode_DecodeUTF8
 from libc.math cimport INFINITY, NAN, fabs
-from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memchr, memcmp, memcpy
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdlib cimport strtoll
+from libc.string cimport memchr, memcmp, memcpy, memmove, memset
 
 import decimal
 from datetime import date, datetime, time, timedelta, timezone
@@ -25,17 +31,27 @@ from decimal import Context, Decimal
 from enum import Enum
 from uuid import UUID
 
+cdef extern from "Python.h":
+    bint PyUnicode_IS_COMPACT_ASCII(object)
+    unsigned char *PyUnicode_1BYTE_DATA(object)
+    int Py_EnterRecursiveCall(const char *where) except *
+    void Py_LeaveRecursiveCall()
+
 cdef extern from "entry_bytes.h":
     void put_le(unsigned char *at, uint64_t value, int width)
+    uint64_t get_le(const unsigned char *at, int width)
+    uint64_t get_be(const unsigned char *at, int width)
     uint64_t swap_bytes "__builtin_bswap64"(uint64_t value)
+    int leading_zeros "__builtin_clzll"(uint64_t value)
+    int trailing_zeros "__builtin_ctzll"(uint64_t value)
+    void prefetch "__builtin_prefetch"(const void *at)
 
 cdef extern from "msgpack_bytes.h":
-    uint64_t get_be(const unsigned char *at, int width)
     Py_ssize_t end_of_value(const unsigned char *data, Py_ssize_t at, Py_ssize_t size)
-    bint is_ascii(const unsigned char *data, Py_ssize_t size)
+    bint is_whole_text(const unsigned char *data, Py_ssize_t size)
+    bint is_decimal_text(const unsigned char *text, Py_ssize_t size)
 
 cdef enum:
-    SHORT_KEY_BYTES_MAX = 512  # of a sort key that is made straight from stored bytes
     NONE = 0x08
     NOT_A_NUMBER = 0x0C
     NUMBER = 0x10
@@ -45,8 +61,12 @@ cdef enum:
     DURATION = 0x50
     TIME = 0x60
     NUMBER_BYTES = 10  # in the sort key of a number that a float equals
-    PAGE_BYTES = 1536  # a page is copied for each change, and searched from its start
-    LONG_NAME = 255  # in place of a length; the four bytes before it have the real one
+    TOP = 0xFF
+    # These stand in place of a name's length.
+    HAS_SUMMAND = 253
+    NAME_IS_NUMBER = 254
+    LONG_NAME = 255  # the four bytes before it have the length
+    SHORT_NAME_MAX = 252
 
 cdef object subtract = Context(prec=decimal.MAX_PREC).subtract
 cdef object MICROSECOND = timedelta.resolution
@@ -118,11 +138,6 @@ cdef bytes bytes_key(unsigned char kind, bytes data):
     cdef bytes key = PyBytes_FromStringAndSize(NULL, size + 3)
     put_text(PyBytes_AS_STRING(key), kind, PyBytes_AS_STRING(data), size)
     return key
-
-
-cdef extern from "Python.h":
-    int Py_EnterRecursiveCall(const char *where) except *
-    void Py_LeaveRecursiveCall()
 
 
 cdef list each_part(function, parts):
@@ -199,46 +214,19 @@ cpdef bytes key_order(key):
     return order
 
 
-cpdef bytes integers_order(str name, Py_ssize_t count):
-    """The same for a name such as "[7,12]", with `count` small numbers. Otherwise None."""
-    cdef unsigned char key[SHORT_KEY_BYTES_MAX]
-    cdef bytes text = utf8_of(name)
-    cdef const char *at = PyBytes_AS_STRING(text)
-    cdef const char *start
-    cdef long long number
-    cdef Py_ssize_t part
-    if not 0 < count <= SHORT_KEY_BYTES_MAX // NUMBER_BYTES:
-        return None
-    for part in range(count):
-        if at[0] != (c"," if part else c"["):
-            return None
-        at += 1
-        start = at
-        number = 0
-        while c"0" <= at[0] <= c"9" and at - start < 15:
-            number = 10 * number + at[0] - c"0"
-            at += 1
-        if at == start:
-            return None
-        put_float(key + part * NUMBER_BYTES, NUMBER, number)
-    if at[0] != c"]" or at + 1 != PyBytes_AS_STRING(text) + len(text):
-        return None
-    return (<char *>key)[: count * NUMBER_BYTES]
-
-
 cpdef bytes entry_end(bytes key, str name):
     """The part of an item's entries that follows the fields. `key` is the sort key of its key."""
     cdef bytes text = utf8_of(name)
     cdef Py_ssize_t size = len(text)
     cdef uint32_t length = size
-    cdef Py_ssize_t tail_size = 2 if size < LONG_NAME else 6
+    cdef Py_ssize_t tail_size = 2 if size <= SHORT_NAME_MAX else 6
     cdef bytes end = PyBytes_FromStringAndSize(NULL, len(key) + size + tail_size)
     cdef unsigned char *to = <unsigned char *>PyBytes_AS_STRING(end)
     memcpy(to, PyBytes_AS_STRING(key), len(key))
     memcpy(to + len(key), PyBytes_AS_STRING(text), size)
     to += len(key) + size
     to[0] = 0
-    if size < LONG_NAME:
+    if size <= SHORT_NAME_MAX:
         to[1] = size
     else:
         memcpy(to + 1, &length, 4)
@@ -246,14 +234,30 @@ cpdef bytes entry_end(bytes key, str name):
     return end
 
 
+cdef inline const unsigned char *summand_start(const unsigned char *last) noexcept:
+    while last[-1]:
+        last -= 1
+    return last
+
+
 cpdef str name_in(bytes entry):
     """The name of an entry's item."""
-    cdef const char *end = PyBytes_AS_STRING(entry) + len(entry) - 1
-    cdef uint32_t size = <unsigned char>end[0]
+    cdef const unsigned char *last = text_of(entry).data + len(entry) - 1
+    cdef unsigned char digits[21]
+    cdef uint64_t bits
+    cdef double number
+    if last[0] == HAS_SUMMAND:
+        last = summand_start(last) - 2
+    if last[0] == NAME_IS_NUMBER:
+        bits = swap_bytes(get_le(last - NUMBER_BYTES + 1, 8)) ^ (<uint64_t>1 << 63)
+        memcpy(&number, &bits, 8)
+        return PyUnicode_DecodeUTF8(<char *>digits, put_digits(digits, <uint64_t>number, 0), NULL)
+
+    cdef uint32_t size = last[0]
     if size == LONG_NAME:
-        end -= 4
-        memcpy(&size, end, 4)
-    return PyUnicode_DecodeUTF8(<char *>end - 1 - size, size, "surrogatepass")
+        last -= 4
+        memcpy(&size, last, 4)
+    return PyUnicode_DecodeUTF8(<char *>last - 1 - size, size, "surrogatepass")
 
 
 cpdef follow(value, tuple path):
@@ -289,49 +293,6 @@ cpdef bytes fields_key(list columns, item, element):
     return b"\xff" + key if has_none else key
 
 
-cpdef bytes stored_fields_key(bytes stored, tuple names, bytes kinds):
-    """The same from a record's msgpack, for the fields with these encoded names and kinds.
-
-    None unless each is a natural number of 32 bits or a short ASCII text, as its kind says.
-    """
-    cdef unsigned char key[SHORT_KEY_BYTES_MAX]
-    cdef const unsigned char *data = <const unsigned char *>PyBytes_AS_STRING(stored)
-    cdef Py_ssize_t used = 0, column, start, size
-    cdef int lead
-    if not stored or (data[0] & 0xF0 != 0x80 and data[0] != 0xDE):
-        return None
-    for column in range(len(names)):
-        start = find_field(data, len(stored), <bytes?>names[column])
-        size = -1 if start < 0 else end_of_value(data, start, len(stored)) - start
-        if size <= 0 or used + size + NUMBER_BYTES > SHORT_KEY_BYTES_MAX:
-            return None
-        lead = data[start]
-        if kinds[column] == NUMBER and (lead < 0x80 or 0xCC <= lead <= 0xCE):
-            put_float(key + used, NUMBER, lead if size == 1 else get_be(data + start + 1, size - 1))
-            used += NUMBER_BYTES
-            continue
-        if kinds[column] != TEXT or not (lead & 0xE0 == 0xA0 or lead == 0xD9):
-            return None
-        start += 2 if lead == 0xD9 else 1
-        size -= 2 if lead == 0xD9 else 1
-        if not is_ascii(data + start, size) or memchr(data + start, 0, size):
-            return None
-        put_text(<char *>key + used, TEXT, <char *>data + start, size)
-        used += size + 3
-    return (<char *>key)[:used]
-
-
-cdef Py_ssize_t find_field(const unsigned char *data, Py_ssize_t size, bytes name) noexcept:
-    """The position of a field's value in the bytes of a map, or -1."""
-    cdef Py_ssize_t at = 3 if data[0] == 0xDE else 1, end
-    while 0 <= at < size:
-        end = end_of_value(data, at, size)
-        if end - at == PyBytes_GET_SIZE(name) and not memcmp(data + at, <char *>name, end - at):
-            return end
-        at = -1 if end < 0 else end_of_value(data, end, size)
-    return -1
-
-
 cpdef list prefixes(list columns, tuple list_path, item):
     """The sort keys of an item's fields: one, or one for each element of the list at a path."""
     if item is ...:
@@ -345,230 +306,103 @@ cpdef list prefixes(list columns, tuple list_path, item):
     return [*filter(None, {fields_key(columns, item, element) for element in elements})]
 
 
-cdef inline uint32_t size_at(const char *at) noexcept:
-    cdef uint32_t size
-    memcpy(&size, at, 4)
-    return size
+include "_index_pages.pxi"
+include "_index_tree.pxi"
+include "_index_sorting.pxi"
+include "_index_sums.pxi"
+include "_index_cutting.pxi"
 
 
-cdef inline int compare(const char *at, bytes entry) noexcept:
-    """Compare the entry at a place in a page with another."""
-    cdef Py_ssize_t size = size_at(at), other = PyBytes_GET_SIZE(entry)
-    cdef int order = memcmp(at + 4, PyBytes_AS_STRING(entry), min(size, other))
-    return order or (size > other) - (size < other)
+cdef inline int sequence_of(Text entry) noexcept:
+    if entry.size == 0 or entry.data[0] != TOP:
+        return 0
+    return 2 if entry.size > 1 and entry.data[1] == TOP else 1
 
 
-cdef inline bint is_with_none(bytes entry) noexcept:
-    return <unsigned char>PyBytes_AS_STRING(entry)[0] == 0xFF
-
-
-cdef append(bytearray page, bytes entry):
-    cdef uint32_t length = len(entry)
-    cdef Py_ssize_t size = len(page)
-    PyByteArray_Resize(page, size + 4 + length)
-    memcpy(<char *>page + size, &length, 4)
-    memcpy(<char *>page + size + 4, <char *>entry, length)
-
-
-cdef struct Place:  # of the first entry that is not below a given one; it may be a page's end
-    Py_ssize_t page, offset, number
-    bint is_equal
+cdef inline Text checked(bytes entry) except *:
+    if entry is None:
+        raise TypeError("an entry is bytes, not None")
+    return text_of(entry)
 
 
 @cython.final
+@cython.no_gc
 cdef class SortedEntries:
-    """A sorted set. A page is a bytes object, in which each entry follows its length."""
+    """A sorted set of entries. A range goes from `first` up to, but does not include, `end`."""
 
-    cdef list pages, counts
-    cdef list deferred  # for each page, the entries that `merge` has yet to sort in
-    cdef readonly Py_ssize_t size
-    cdef Py_ssize_t none_count  # of entries with a None, which most indexes lack
-    cdef Py_ssize_t last_page  # that was found; the lines of one order lie side by side
-
-    def __init__(self):
-        self.pages, self.counts = [b""], [0]  # only a sole page is ever empty
-
-    cdef Py_ssize_t page_of(self, bytes entry) noexcept:
-        cdef Py_ssize_t low = 0, high = len(self.pages), middle = self.last_page
-        if 0 < middle < high and compare(PyBytes_AS_STRING(self.pages[middle]), entry) <= 0:
-            if middle + 1 == high or compare(PyBytes_AS_STRING(self.pages[middle + 1]), entry) > 0:
-                return middle
-        while high - low > 1:
-            middle = (low + high) // 2
-            if compare(PyBytes_AS_STRING(self.pages[middle]), entry) > 0:
-                high = middle
-            else:
-                low = middle
-        self.last_page = low
-        return low
-
-    cdef Place find(self, bytes entry) noexcept:
-        cdef Place place = Place(self.page_of(entry), 0, 0, False)
-        cdef int order
-        cdef bytes page = self.pages[place.page]
-        cdef const char *start = PyBytes_AS_STRING(page)
-        while place.offset < PyBytes_GET_SIZE(page):
-            order = compare(start + place.offset, entry)
-            if order >= 0:
-                place.is_equal = order == 0
-                break
-            place.offset += 4 + size_at(start + place.offset)
-            place.number += 1
-        return place
+    def __dealloc__(self):
+        free_node(&self.root)
 
     def __contains__(self, bytes entry not None):
-        return self.find(entry).is_equal
+        return has_entry(&self.root, text_of(entry))
+
+    cpdef Py_ssize_t size(self) noexcept:
+        """How many entries it has."""
+        return self.root.count
+
+    cpdef int sequences(self) noexcept:
+        """How many sequences a search must cover. Most indexes have neither None nor NaN."""
+        return 3 if self.marked[2] else 2 if self.marked[1] else 1
 
     def defer(self):
-        """Only collect the entries that are added, which must be new, until `merge` is done."""
-        self.deferred = [bytearray() for _ in self.pages]
+        """Only collect the added entries, which must be distinct, until `merge` is done."""
+        if self.root.count:
+            raise ValueError("only an empty set can defer its entries")
+        self.unsorted = Unsorted()
 
-    def merge(self):
-        """Sort the deferred entries of one page in. Returns whether more are left."""
-        cdef Py_ssize_t number = len(self.deferred) - 1, at = 0
-        cdef bytes data = self.pages[number] + self.deferred.pop(), entry
-        cdef list entries = [], pages = [bytearray()], counts = [0]
-        while at < len(data):
-            entries.append(data[at + 4 : at + 4 + size_at(<char *>data + at)])
-            at += 4 + size_at(<char *>data + at)
-        entries.sort()
-        at = 0
-        for entry in entries:
-            if counts[at] and len(pages[at]) + 4 + len(entry) > PAGE_BYTES:
-                pages.append(bytearray())
-                counts.append(0)
-                at += 1
-            append(pages[at], entry)
-            counts[at] += 1
-        self.size += len(entries) - self.counts[number]
-        self.pages[number : number + 1] = map(bytes, pages)
-        self.counts[number : number + 1] = counts
-        return number > 0
+    def merge(self, Py_ssize_t work, /):
+        """Sort about so many of the deferred entries. Returns whether more are left."""
+        if not (<Unsorted?>self.unsorted).move_some(&self.root, work):
+            self.unsorted = None
+        return self.unsorted is not None
 
-    cpdef add(self, bytes entry):
+    cpdef int add(self, bytes entry) except -1:
         """Add an entry, unless it is there."""
-        if self.deferred:
-            self.none_count += is_with_none(entry)
-            return append(self.deferred[self.page_of(entry)], entry)
-        cdef Place place = self.find(entry)
-        if place.is_equal:
-            return
-        cdef bytes old = self.pages[place.page]
-        cdef uint32_t length = len(entry)
-        cdef Py_ssize_t size = len(old) + 4 + length, cut = 0, kept = 0
-        cdef Py_ssize_t count = self.counts[place.page] + 1
-        cdef bytes page = PyBytes_FromStringAndSize(NULL, size)
-        cdef char *to = PyBytes_AS_STRING(page)
-        cdef const char *source = PyBytes_AS_STRING(old)
-        memcpy(to, source, place.offset)
-        memcpy(to + place.offset, &length, 4)
-        memcpy(to + place.offset + 4, PyBytes_AS_STRING(entry), length)
-        memcpy(to + place.offset + 4 + length, source + place.offset, len(old) - place.offset)
-        if size > PAGE_BYTES and count > 1:
-            # Entries that come in order, such as times, leave full pages behind.
-            while kept < count - 1 and (cut < size // 2 or place.number == count - 1):
-                cut, kept = cut + 4 + size_at(to + cut), kept + 1
-            self.pages[place.page : place.page + 1] = page[:cut], page[cut:]
-            self.counts[place.page : place.page + 1] = kept, count - kept
-        else:
-            self.pages[place.page], self.counts[place.page] = page, count
-        self.size += 1
-        self.none_count += is_with_none(entry)
+        cdef Text text = checked(entry)
+        if self.unsorted is not None:
+            (<Unsorted>self.unsorted).add(text)
+        elif not insert(&self.root, text):
+            return 0
+        self.marked[sequence_of(text)] += 1
+        return 0
 
-    cpdef discard(self, bytes entry):
+    cpdef int discard(self, bytes entry) except -1:
         """Remove an entry, if it is there."""
-        if entry is None:
-            raise TypeError("an entry is bytes, not None")
-        cdef Place place = self.find(entry)
-        if not place.is_equal:
-            return
-        cdef bytes old = self.pages[place.page]
-        cdef Py_ssize_t rest = place.offset + 4 + len(entry)
-        cdef bytes page = PyBytes_FromStringAndSize(NULL, len(old) - 4 - len(entry))
-        cdef char *to = PyBytes_AS_STRING(page)
-        memcpy(to, PyBytes_AS_STRING(old), place.offset)
-        memcpy(to + place.offset, PyBytes_AS_STRING(old) + rest, len(old) - rest)
-        if page or len(self.pages) == 1:
-            self.pages[place.page] = page
-            self.counts[place.page] -= 1
-        else:
-            del self.pages[place.page], self.counts[place.page]
-        self.size -= 1
-        self.none_count -= is_with_none(entry)
+        cdef Text text = checked(entry)
+        if remove(&self.root, text):
+            self.marked[sequence_of(text)] -= 1
+        return 0
 
-    def replace(self, list columns, tuple list_path, before, after, bytes end not None, /):
-        """Follow an item from one value to another; see `prefixes`. `...` stands for no value."""
-        gone, added = prefixes(columns, list_path, before), prefixes(columns, list_path, after)
-        if gone != added:
-            for prefix in gone:
-                self.discard(<bytes>prefix + end)
-            for prefix in added:
-                self.add(<bytes>prefix + end)
+    cpdef Py_ssize_t count(self, bytes first, bytes end) except -1:
+        """How many entries lie in a range."""
+        return max(0, rank_of(&self.root, checked(end)) - rank_of(&self.root, checked(first)))
 
-    def count(self, bytes first not None, bytes end not None, /):
-        """How many entries lie from `first` up to, but not including, `end`."""
-        if is_with_none(first) and not self.none_count:
-            return 0
-        cdef Place low = self.find(first), high = self.find(end)
-        if low.page > high.page:
-            return 0
-        return max(0, self.count_pages(low.page, high.page) + high.number - low.number)
-
-    cdef Py_ssize_t count_pages(self, Py_ssize_t first, Py_ssize_t end) except -1:
-        cdef Py_ssize_t count = 0, number
-        if 2 * (end - first) > len(self.pages):  # the others are fewer
-            return self.size - self.count_pages(0, first) - self.count_pages(end, len(self.pages))
-        for number in range(first, end):
-            count += <Py_ssize_t>self.counts[number]
-        return count
-
-    def nth(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t skipped, /):
-        """The entry of that range that follows `skipped` others, or None."""
-        cdef Place place = self.find(end if reverse else first)
-        cdef Py_ssize_t page = place.page, at = 0
-        cdef Py_ssize_t number = place.number - 1 - skipped if reverse else place.number + skipped
-        while number < 0 and page > 0:
-            page -= 1
-            number += <Py_ssize_t>self.counts[page]
-        while page < len(self.pages) and number >= <Py_ssize_t>self.counts[page]:
-            number -= <Py_ssize_t>self.counts[page]
-            page += 1
-        if number < 0 or page == len(self.pages):
-            return None
-        cdef const char *start = PyBytes_AS_STRING(self.pages[page])
-        for _ in range(number):
-            at += 4 + size_at(start + at)
-        cdef bytes entry = start[at + 4 : at + 4 + size_at(start + at)]
-        return entry if first <= entry < end else None
-
-    def between(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t limit, /):
-        """Up to `limit` of those entries, from the lowest on or from the highest."""
-        if is_with_none(first) and not self.none_count:
-            return []
-        cdef Place low = self.find(first), high = self.find(end)
-        cdef Py_ssize_t number = high.page if reverse else low.page, at, stop, skipped, known
-        cdef const char *start
+    cpdef list between(self, bytes first, bytes end, bint reverse, Py_ssize_t limit):
+        """Up to `limit` entries of a range, from the lowest on or from the highest."""
+        cdef Py_ssize_t low = rank_of(&self.root, checked(first))
+        cdef Py_ssize_t high = rank_of(&self.root, checked(end)), count = min(high - low, limit)
         cdef list found = []
-        while low.page <= number <= high.page and len(found) < limit:
-            page = self.pages[number]
-            start, known = PyBytes_AS_STRING(page), len(found)
-            at = low.offset if number == low.page else 0
-            skipped = low.number if number == low.page else 0
-            stop = high.number if number == high.page else self.counts[number]
-            if reverse:
-                while stop - skipped > limit - known:
-                    at, skipped = at + 4 + size_at(start + at), skipped + 1
-            for _ in range(min(stop - skipped, limit - known)):
-                found.append(start[at + 4 : at + 4 + size_at(start + at)])
-                at += 4 + size_at(start + at)
-            if reverse:
-                reverse_from(found, known)
-            number += -1 if reverse else 1
+        if count > 0 and reverse:
+            collect(&self.root, high - count, high, found)
+            found.reverse()
+        elif count > 0:
+            collect(&self.root, low, low + count, found)
         return found
 
+    def nth(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t skipped, /):
+        """The entry of a range that follows `skipped` others, or None."""
+        cdef Py_ssize_t low = rank_of(&self.root, text_of(first))
+        cdef Py_ssize_t high = rank_of(&self.root, text_of(end))
+        cdef list found = []
+        if not 0 <= skipped < high - low:
+            return None
+        low = high - 1 - skipped if reverse else low + skipped
+        collect(&self.root, low, low + 1, found)
+        return found[0]
 
-cdef reverse_from(list items, Py_ssize_t low):
-    cdef Py_ssize_t high = len(items) - 1
-    while low < high:
-        items[low], items[high] = items[high], items[low]
-        low, high = low + 1, high - 1
+    def add_up(self, bytes first not None, bytes end not None, Total total not None, int sign, /):
+        """Add the summands of a range to `total`. If `sign` is -1, subtract them."""
+        cdef Py_ssize_t low = rank_of(&self.root, text_of(first))
+        cdef Py_ssize_t high = rank_of(&self.root, text_of(end))
+        if low < high:
+            add_parts(&total.terms, &self.root, low, high, sign)

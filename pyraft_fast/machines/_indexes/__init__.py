@@ -10,6 +10,10 @@ Together they are the entry's *prefix*. So a query is a range of bytes, and need
 items outside it. Entries with a None among their fields begin with the byte TOP, which puts them in
 a second sequence behind all others. `_native._index` has the exact format.
 
+For each field that it adds up, an index has a second set of entries, which end with that field's
+value. So layers show a changed amount as they show a changed position, and an index without sums
+knows nothing of them.
+
     index, binding    the public `Index`, and its connection to one node's table
     query             turns bounds into a range, and reads it
     own_changes       shows a command its own changes
@@ -17,6 +21,7 @@ a second sequence behind all others. `_native._index` has the exact format.
     committed         keeps the entries of the committed items up to date
     field_reader      reads the indexed fields, through `projections` and `properties`
     entries, columns  how those fields become an entry; cursors
+    cutting           makes most entries straight from the stored bytes
     bookmarks         how a cursor passes the items that a filter has rejected
     layers            a sorted set with some changes laid over it
 

@@ -22,7 +22,12 @@ class IndexBinding:
     """
 
     def __init__(
-        self, table: StoredDict, fields: tuple[str, ...], unique: bool = False, name: str = ""
+        self,
+        table: StoredDict,
+        fields: tuple[str, ...],
+        unique: bool,
+        sums: tuple[str, ...],
+        name: str,
     ) -> None:
         # All versions of a class share the list `derived_views`, but each needs its own indexer.
         known = [
@@ -32,7 +37,12 @@ class IndexBinding:
         ]
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields, table.key_form), unique, name)
-        self.indexer.add(self.entries)
+        self.summed = {
+            field: Entries(Layout(table.form, fields, table.key_form, field), False, name)
+            for field in sums
+        }
+        for entries in (self.entries, *self.summed.values()):
+            self.indexer.add(entries)
         # An index by keys that have no order has no columns. It still takes one subscript, so that
         # the query can explain the problem.
         self.field_count = len(self.entries.layout.queried) or 1

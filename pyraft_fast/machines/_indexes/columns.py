@@ -8,6 +8,7 @@ the path, a codec's `infos` are msgspec's descriptions of the types that it allo
 from collections import deque
 from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from numbers import Number
 from typing import Any, Final
@@ -20,6 +21,7 @@ from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import ANSWER
+from pyraft_fast.machines._values.standard_values import standard
 
 NUMBERS: Final = (type_info.IntType, type_info.FloatType, type_info.BoolType)
 # Values of these classes have a sort key without any conversion.
@@ -53,6 +55,7 @@ class Column:
 
         # In a union, all alternatives that have the field must agree on its kind.
         leaves = [*self._leaves(codec, 0, None)]
+        self._codecs = [leaf for leaf, _ in leaves]
         found = {(kind, list_depth) for leaf, list_depth in leaves for kind in _kinds(leaf)}
         if not found:
             raise TypeError(f"{title} has no field {field!r}, and no such property")
@@ -130,6 +133,34 @@ class Column:
             return int(value)
         data = self._opaque.lower(value, ANSWER)  # pydantic's types are ordered by their text
         return data if type(data) is str else msgspec.json.encode(data).decode()
+
+
+class Summand(Column):
+    """A field that an index adds up. Raises TypeError unless its sums can be exact."""
+
+    def __init__(self, codec: Codec, title: str, field: str) -> None:
+        super().__init__(codec, title, field)
+        self.title = field or title
+        if self.list_depth is not None:
+            raise TypeError(
+                f"{self.title} has several values in one item, so it cannot be in `sums`. Name a "
+                "property that returns their sum"
+            )
+        infos = [info for leaf in self._codecs for info in getattr(leaf, "infos", ())]
+        kinds = {type(info) for info in infos} - {type_info.NoneType}
+        if self._opaque is not None or kinds not in ({type_info.IntType}, {type_info.DecimalType}):
+            raise TypeError(
+                f"{self.title} cannot be in `sums`, since only those of an int or a Decimal are "
+                "exact. Declare one of these, or name a property that returns one"
+            )
+        self.is_decimal = type_info.DecimalType in kinds
+
+    def text_of(self, value: Any) -> str:
+        """A value as an entry has it. One of another type, such as a wrong default, has no sum."""
+        number = standard(value)
+        if number is None or isinstance(number, int):
+            return str(int(number or 0))
+        return str(number) if type(number) is Decimal else "NaN"
 
 
 def _kinds(codec: Codec) -> Iterator[type]:

@@ -9,16 +9,26 @@ note those here, and the commands that depend on them get the error.
 
 from collections.abc import Collection, Iterator
 from typing import Any, Final
+from uuid import UUID
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._ahead import warm_names
-from pyraft_fast._native._index import SortedEntries, entry_end, integers_order, key_order
+from pyraft_fast._native._index import (
+    Cutter,
+    SortedEntries,
+    entry_end,
+    integer_end,
+    integers_order,
+    key_order,
+    uuid_order,
+)
 from pyraft_fast.machines._indexes.entries import Entries
 from pyraft_fast.machines._indexes.field_reader import FieldReader
 from pyraft_fast.machines._indexes.layers import Layer
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import DerivedView
 
-SAMPLE_STRIDE: Final = 64  # a build begins with every 64th item
+SORTED_PER_ITEM: Final = 16  # entries that a build can sort in the time that it reads one item
 
 
 class CommittedIndexes(DerivedView):
@@ -28,12 +38,17 @@ class CommittedIndexes(DerivedView):
         super().__init__(table)
         self.indexes: list[Entries] = []
         self.reader = FieldReader(table, [])
+        # These repeat two attributes of each index, which compiled code finds faster here.
+        self._cutters: list[Cutter | None] = []
+        self._sorted: list[SortedEntries] = []
         # Whether ties are sorted by the decoded keys, so that 9 comes before 10, and not by names.
         self.sorts_keys = not table.has_str_keys
-        # The length of the keys, if they are tuples of ints. Those are sorted without decoding.
+        # Keys that are ints, UUIDs or tuples of ints are sorted without decoding.
         # `plain_parts` has the classes in a tuple key if all are int or str, and is otherwise
         # empty.
         self._int_tuple_length = len(table.plain_parts) if str not in table.plain_parts else 0
+        self._has_int_keys = table.key_form.kind is int
+        self._has_uuid_keys = table.key_form.kind is UUID
 
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
         # The indexed parts that might come out differently if they were decoded again, as with a
@@ -50,6 +65,8 @@ class CommittedIndexes(DerivedView):
     def add(self, index: Entries) -> None:
         """Add an index, before the first item."""
         self.indexes.append(index)
+        self._cutters.append(index.layout.cutter)
+        self._sorted.append(index.sorted)
         self.reader = FieldReader(self.table, [each.layout for each in self.indexes])
 
     # Following the store
@@ -60,6 +77,7 @@ class CommittedIndexes(DerivedView):
             index.gaps = {}
             index.failures = {}
             index.in_flight = None
+        self._sorted = [index.sorted for index in self.indexes]
         self.is_ready = False
         self._layers = []
         self._indexed = {}
@@ -67,20 +85,16 @@ class CommittedIndexes(DerivedView):
         self._incomplete = set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
-        """Add these items with a sample sort, since one large sort would stall the node.
+        """Collect the entries of these items, and then sort them.
 
-        We first insert a sample. Its pages then serve as buckets, which collect the other entries
-        unsorted. Finally each step sorts one bucket. No entry is removed meanwhile, since
-        `DerivedView` holds back the changed items until this method has finished.
+        No entry is removed meanwhile, since `DerivedView` holds back the changed items until this
+        method has finished.
         """
-        yield from super()._build(names[::SAMPLE_STRIDE])
-        del names[::SAMPLE_STRIDE]
         for index in self.indexes:
-            # From now on, `add` only appends to a bucket. Each `merge` sorts one of them.
             index.sorted.defer()
         yield from super()._build(names)
         for index in self.indexes:
-            while index.sorted.merge():
+            while index.sorted.merge(SORTED_PER_ITEM * thresholds.index_step_items):
                 yield
 
     def _refresh(self, names: Collection[str]) -> None:
@@ -108,19 +122,25 @@ class CommittedIndexes(DerivedView):
                 is_done = self._add_undecoded(name, new)
             else:
                 is_done = self._has_same_fields(name, old, new)
-            if is_done:
-                indexed[name] = new
-            else:
+            if not is_done:
                 self._replace_entries(name, old, new)
+            if new is None:
+                del indexed[name]
+            else:
+                indexed[name] = new
 
     def _add_undecoded(self, name: str, stored: Any) -> bool:
         """Give a new item its entries, or return False if it has to be decoded."""
-        prefixes = self.reader.plain_prefixes(stored)
-        if prefixes is None:
-            return False
         end = self.end_of(name)
-        for at, prefix in enumerate(prefixes):
-            self.indexes[at].sorted.add(prefix + end)
+        entries = []
+        for cutter in self._cutters:
+            entry = None if cutter is None else cutter.entry(stored, end)
+            if entry is None:
+                return False
+            entries.append(entry)
+        for at in range(len(entries)):
+            sorted_entries = self._sorted[at]
+            sorted_entries.add(entries[at])
         return True
 
     def _has_same_fields(self, name: str, old: Any, new: Any) -> bool:
@@ -133,38 +153,61 @@ class CommittedIndexes(DerivedView):
         return old_bytes is not None and old_bytes == self.reader.indexed_bytes(new)
 
     def _replace_entries(self, name: str, old: Any, new: Any) -> None:
-        """Decode an item's old and new value, either of which may be None, and move its entries."""
-        before = after = ...
-        if old is not None:
-            before = self.part_of_stored(name, old)
-            self._saved_parts.pop(name, None)
-            self._incomplete.discard(name)
-            for index in self.indexes:
-                index.gaps.pop(name, None)
-                index.failures.pop(name, None)
-            del self._indexed[name]
-
-        if new is not None:
-            reader = self.reader
-            after = reader.read(new)
-            self._indexed[name] = new
-            if reader.notes.lacks_generated:
-                self._incomplete.add(name)
-                self.is_ready = False
-            if reader.is_unreadable:
-                self._note_gaps(name, after)
-            # The reader's flags describe its last `read`. `has_retried` means that its first way of
-            # decoding has failed, so that the part comes from a fallback.
-            if reader.notes.lacks_generated or reader.has_property or reader.has_retried:
-                self._saved_parts[name] = after
-            if reader.property_errors and not reader.is_unreadable:
-                self._note_failures(name, after)
-
+        """Move the entries of an item from its old value to the new one. Either may be None."""
         end = self.end_of(name)
+        before = self._entries_by_index(name, old, end, False)
+        after = self._entries_by_index(name, new, end, True)
+        for at in range(len(before)):
+            if before[at] != after[at]:
+                sorted_entries = self._sorted[at]
+                for entry in before[at]:
+                    sorted_entries.discard(entry)
+                for entry in after[at]:
+                    sorted_entries.add(entry)
+
+    def _entries_by_index(self, name: str, stored: Any, end: bytes, is_new: bool) -> list[Any]:
+        """The entries of a value that comes or goes. We decode it once, and only if we must."""
+        if stored is None:
+            return [()] * len(self._cutters)
+        by_index = []
+        part, is_decoded = ..., False
+        for cutter in self._cutters:
+            entry = None if cutter is None else cutter.entry(stored, end)
+            if entry is not None:
+                by_index.append([entry])
+                continue
+            if not is_decoded:
+                part = self._read_new(name, stored) if is_new else self._forget(name, stored)
+                is_decoded = True
+            by_index.append(self.indexes[len(by_index)].layout.entries(part, end))
+        return by_index
+
+    def _forget(self, name: str, stored: Any) -> Any:
+        """Return the indexed part of an item's old value, and drop what `_read_new` has noted."""
+        part = self.part_of_stored(name, stored)
+        self._saved_parts.pop(name, None)
+        self._incomplete.discard(name)
         for index in self.indexes:
-            index.sorted.replace(
-                index.layout.extractors, index.layout.list_path, before, after, end
-            )
+            index.gaps.pop(name, None)
+            index.failures.pop(name, None)
+        return part
+
+    def _read_new(self, name: str, stored: Any) -> Any:
+        """Return the indexed part of an item's new value, and note what queries must know of it."""
+        reader = self.reader
+        part = reader.read(stored)
+        if reader.notes.lacks_generated:
+            self._incomplete.add(name)
+            self.is_ready = False
+        if reader.is_unreadable:
+            self._note_gaps(name, part)
+        # The reader's flags describe its last `read`. `has_retried` means that its first way of
+        # decoding has failed, so that the part comes from a fallback.
+        if reader.notes.lacks_generated or reader.has_property or reader.has_retried:
+            self._saved_parts[name] = part
+        if reader.property_errors and not reader.is_unreadable:
+            self._note_failures(name, part)
+        return part
 
     def _note_gaps(self, name: str, part: Any) -> None:
         for index in self.indexes:
@@ -193,31 +236,30 @@ class CommittedIndexes(DerivedView):
 
     def end_of(self, name: str) -> bytes:
         """Return the end of an item's entries: its key's sort key, to break ties, and its name."""
-        table = self.table
+        if not self.sorts_keys:
+            return entry_end(b"", name)
+        end = integer_end(name) if self._has_int_keys else None
+        if end is not None:
+            return end
+        key = uuid_order(name) if self._has_uuid_keys else None
+        if self._int_tuple_length:
+            key = integers_order(name, self._int_tuple_length)
         try:
-            if not self.sorts_keys:
-                return entry_end(b"", name)
-            key = integers_order(name, self._int_tuple_length) if self._int_tuple_length else None
-            return entry_end(key or key_order(table.key_of(name)), name)
+            return entry_end(key or key_order(self.table.key_of(name)), name)
         except (TypeError, ValueError):  # fmt: skip
             # Such keys have no order but that of their text.
             return entry_end(b"", name)
 
-    def entries_from(self, index: Entries, name: str, part: Any) -> list[bytes]:
-        """The entries of an item with this indexed part. `...` stands for no item."""
-        if part is ...:
-            return []
-        end = self.end_of(name)
-        return [prefix + end for prefix in index.layout.prefixes(part)]
-
-    def _entries_of_stored(self, index: Entries, name: str, stored: Any) -> list[bytes]:
+    def entries_of_stored(self, index: Entries, name: str, stored: Any, end: bytes) -> list[bytes]:
+        """The entries of a stored value or None, with this end. With b"", these are prefixes."""
         if stored is None:
             return []
-        prefixes = self.reader.plain_prefixes(stored)
-        if prefixes is not None:
-            return [prefixes[self.indexes.index(index)] + self.end_of(name)]
-        return self.entries_from(index, name, self.part_of_stored(name, stored))
+        cutter = index.layout.cutter
+        entry = None if cutter is None else cutter.entry(stored, end)
+        if entry is not None:
+            return [entry]
+        return index.layout.entries(self.part_of_stored(name, stored), end)
 
     def stored_entries(self, index: Entries, name: str) -> list[bytes]:
         """The entries that an index has for an item."""
-        return self._entries_of_stored(index, name, self._indexed.get(name))
+        return self.entries_of_stored(index, name, self._indexed.get(name), self.end_of(name))

@@ -16,13 +16,19 @@ from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
 import msgspec
-from msgspec import inspect as type_info
 
-from pyraft_fast._native._index import SortedEntries, fields_key, follow, prefixes, sort_key
-from pyraft_fast.machines._indexes.columns import ORDERED, Column
+from pyraft_fast._native._index import (
+    SortedEntries,
+    fields_key,
+    follow,
+    prefixes,
+    sort_key,
+    with_summand,
+)
+from pyraft_fast.machines._indexes.columns import ORDERED, Column, Summand
+from pyraft_fast.machines._indexes.cutting import cutter_for
 from pyraft_fast.machines._indexes.layers import TOP, Layer, all_between
-from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar, TupleCodec
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.codecs import RecordCodec, Scalar, TupleCodec
 from pyraft_fast.machines._values.value_type import ValueType
 
 UNORDERED: Final = sort_key(None), sort_key(float("nan"))  # these sort first, and lie in no range
@@ -45,10 +51,17 @@ class Layout:
 
     `form` is the type of the table's values, and `key_form` that of its keys. An index by key has
     no `columns`, since its queries compare the keys, or the parts of tuple keys.
+
+    For each field in its `sums`, an index has further entries, in the same order. Their layout has
+    that field as its `summand`, which is also the last of its `columns`.
     """
 
     def __init__(
-        self, form: ValueType, fields: tuple[str, ...], key_form: ValueType | None = None
+        self,
+        form: ValueType,
+        fields: tuple[str, ...],
+        key_form: ValueType | None = None,
+        summed: str | None = None,
     ) -> None:
         self.fields = fields
         self.columns = []
@@ -63,7 +76,6 @@ class Layout:
         # The columns with which bounds are compared, and the first byte of each one's sort keys.
         self.queried = _key_columns(key_form) if self.is_by_key and key_form else self.columns
         self.kinds = bytes(sort_key(column.example)[0] for column in self.queried)
-        self.plain_names = _plain_names(form.codec, self.columns)
 
         # The arguments for `_native._index`. A column's extractor has its path, whether that starts
         # at an element of the list, its conversion, and the classes that need none.
@@ -84,6 +96,21 @@ class Layout:
         self.has_text_order = any(column.is_sorted_as_text for column in self.columns)
         self.title = " and ".join(fields) or "value"
         self.sorted_by = "its keys" if self.is_by_key else " and ".join(fields) or "its values"
+
+        self.summand = None if summed is None else Summand(form.codec, form.title, summed)
+        if self.summand is not None:
+            self.columns = [*self.columns, self.summand]
+        self.cutter = cutter_for(form.codec, self.columns)
+
+    def entries(self, part: Any, end: bytes) -> list[bytes]:
+        """The entries of an item with this indexed part and this `entry_end`."""
+        entries = [prefix + end for prefix in self.prefixes(part)]
+        if self.summand is None:
+            return entries
+        value = follow(part, self.summand.path)
+        if value is ...:
+            return []
+        return [with_summand(entry, self.summand.text_of(value)) for entry in entries]
 
     def fields_in(self, entry: bytes, value: Any) -> list[Any]:
         """Return the field values from which `entry` was made, for a cursor.
@@ -146,26 +173,6 @@ class Layout:
         if any(key not in UNORDERED and key[0] != kind for key, kind in pairs):
             raise ValueError(fields)
         return b"".join(keys)
-
-
-def _plain_names(codec: Codec, columns: list[Column]) -> tuple[bytes, ...] | None:
-    """The columns' encoded names, if all are fields of a record that take an int or a str.
-
-    The sort keys of such fields can be cut from the stored bytes, without decoding them. The
-    field may allow other types too, since `stored_fields_key` checks each value. It gives None
-    unless that is an unsigned 32-bit int or a short ASCII string, and the item is then decoded.
-    """
-    # A record that is stored as an array has no names in its bytes by which to find the fields.
-    if not isinstance(codec, RecordCodec) or codec.is_array:
-        return None
-    names: dict[tuple[str, ...], bytes] = {
-        (field.name,): encode(field.stored_name)
-        for field, part in codec.fields
-        if type(part) is Scalar and part.allows(type_info.IntType, type_info.StrType)
-    }
-    if not all(column.path in names for column in columns):
-        return None
-    return tuple(names[column.path] for column in columns)
 
 
 def _key_columns(key_form: ValueType) -> list[Column]:

@@ -1,4 +1,3 @@
-from pyraft_fast._native._index cimport stored_fields_key
 from pyraft_fast._native._msgpack cimport new_reader, pick
 from pyraft_fast.machines._values.codecs.base cimport Codec
 from pyraft_fast.machines._values.purpose cimport Purpose
@@ -6,7 +5,7 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 
 cdef class FieldReader:
     cdef object _table
-    cdef list _plain_columns, _paths
+    cdef list _paths
     cdef readonly bint has_property, has_retried, is_unreadable
     cdef bint _prefers_whole
     cdef Codec _projection
@@ -15,7 +14,6 @@ cdef class FieldReader:
     cdef readonly Purpose notes
     cdef readonly list property_errors
 
-    cdef list plain_prefixes(self, stored)
     cdef bytes indexed_bytes(self, stored)
     cdef read(self, stored)
     cdef _decode(self, stored, bint is_whole)

@@ -1,10 +1,8 @@
 """Reads the indexed part of a table's values: the fields that any of its indexes uses.
 
-Every node does this for every changed item, so we decode as little as we can:
-
-- The sort keys of a record's int and str fields can be cut straight from its bytes.
-- Otherwise a *projection*, a codec that skips the other fields, decodes just the indexed ones.
-- A property may use any field, so it needs the whole value.
+Every node does this for each changed item that a `Cutter` cannot read, so we decode as little as we
+can. A *projection*, a codec that skips the other fields, decodes just the indexed ones. A property
+may use any field, so it needs the whole value.
 
 Decoding runs the program's code while a log entry is applied, and must not fail that entry. So
 `read` gives `...` for an unreadable part or field, since None is a valid value.
@@ -16,7 +14,6 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast._native._index import stored_fields_key
 from pyraft_fast._native._msgpack import new_reader, pick
 from pyraft_fast.machines._indexes.entries import Layout
 from pyraft_fast.machines._indexes.projections import projection
@@ -33,7 +30,6 @@ class FieldReader:
 
     def __init__(self, table: StoredDict, layouts: list[Layout]) -> None:
         self._table = table
-        self._plain_columns = [(layout.plain_names, layout.kinds) for layout in layouts]
         columns = [column for layout in layouts for column in layout.columns]
         self._paths = [column.path for column in columns]
         self.has_property = any(column.has_property for column in columns)
@@ -61,18 +57,6 @@ class FieldReader:
         self.property_errors: list[str] = []
 
     # Stored values
-
-    def plain_prefixes(self, stored: Any) -> list[bytes] | None:
-        """Cut a record's prefix in each index from its bytes. Returns None if that fails."""
-        if type(stored) is not bytes:
-            return None
-        prefixes = []
-        for names, kinds in self._plain_columns:
-            prefix = None if names is None else stored_fields_key(stored, names, kinds)
-            if prefix is None:
-                return None
-            prefixes.append(prefix)
-        return prefixes
 
     def indexed_bytes(self, stored: Any) -> bytes | None:
         """Cut the indexed fields out of a stored record. Returns None if that cannot be done."""

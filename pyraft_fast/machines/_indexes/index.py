@@ -4,13 +4,13 @@ The `Index` in a class body is only a declaration. For each node's machine, `Ind
 copy that is bound to that node's table. Its methods each build one `Query`, which does the work.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.binding import IndexBinding
-from pyraft_fast.machines._indexes.entries import BY_KEY, Layout
+from pyraft_fast.machines._indexes.entries import BY_KEY, Entries, Layout
 from pyraft_fast.machines._indexes.query import Query
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
@@ -49,6 +49,10 @@ class Index[V]:
     of items may have None or NaN. The check runs when the write returns, so the write can swap two
     values, but cannot catch the error: look for a conflict with `get` first.
 
+    `sums` names the fields for `sum`, as in `Index("events", "tenant", "at", sums="cents")` or
+    `sums=["net", "tax"]`. Each is an int or a Decimal, and costs about as much as another index.
+    For a dict of numbers, the name is "".
+
     Each query checks whether the command has changed the items that it holds. So if you run a query
     in each turn of a long loop, loop over `keys()` rather than `values()`. To replace all items,
     use `clear()` and `update()`, because every later query has to sort a newly assigned dict.
@@ -57,22 +61,28 @@ class Index[V]:
     _binding: IndexBinding
     _subscript: tuple[Any, ...] = ()  # ("ann",) in `by_owner["ann"]`
 
-    def __init__(self, table: str, *fields: str, unique: bool = False) -> None:
+    def __init__(
+        self, table: str, *fields: str, unique: bool = False, sums: str | Iterable[str] = ()
+    ) -> None:
         self.table = table
         self.fields = fields
         self.unique = unique
+        self.sums = (
+            tuple(sums) if isinstance(sums, Iterable) and not isinstance(sums, str) else (sums,)
+        )
 
     @classmethod
-    def by_key(cls, table: str) -> Index[V]:
+    def by_key(cls, table: str, *, sums: str | Iterable[str] = ()) -> Index[V]:
         """An index of all items in the order of their keys.
 
         The parts of a tuple key are its fields, so `lines[order_id].values()` selects the keys
         `(order_id, ...)`. An item keeps its place however it changes.
         """
-        return cls(table, *BY_KEY)
+        return cls(table, *BY_KEY, sums=sums)
 
     def __repr__(self) -> str:
-        return f"Index{(self.table, *self.fields)!r}" + ", unique" * self.unique
+        sums = f", sums={self.sums!r}" if self.sums else ""
+        return f"Index{(self.table, *self.fields)!r}" + ", unique" * self.unique + sums
 
     def __getitem__(self, fields: Any) -> Index[V]:
         """The items whose first fields are equal to these, which may be None."""
@@ -172,6 +182,19 @@ class Index[V]:
         """How many items lie from `low` to `high`."""
         return self._query(low, high, bounds).count()
 
+    def sum(self, field: str, *, low: Any = None, high: Any = None) -> Any:
+        """The exact sum of a field in `sums`, over the items that `count` counts. None adds 0.
+
+        It has the field's type, and a Decimal has as many places as its longest summand.
+        """
+        entries = self._binding.summed.get(field)
+        if entries is None:
+            raise TypeError(
+                f"{self._binding.entries.name} keeps no sum of {field!r}. Name that field in its "
+                f"declaration, with sums={[*self.sums, field]!r}"
+            )
+        return self._query(low, high, (), entries).sum()
+
     def get(self, value: Any = ...) -> V | None:
         """The first item that has this value, or None. A subscript's `get` needs no value.
 
@@ -228,7 +251,9 @@ class Index[V]:
         query = self._query(low, high, bounds)
         return Page(*query.page(query.item, after, limit, reverse, where))
 
-    def _query(self, low: Any, high: Any, bounds: tuple[Any, ...] = ()) -> Query:
+    def _query(
+        self, low: Any, high: Any, bounds: tuple[Any, ...] = (), summed: Entries | None = None
+    ) -> Query:
         binding = self._binding
         if bounds:
             low, high = binding.range_of(bounds, low, high)
@@ -236,20 +261,22 @@ class Index[V]:
         # `check_range` refuses a range over such a field.
         if binding.has_text_order:
             binding.check_range(low, high, len(self._subscript))
-        return Query(binding.indexer, binding.entries, low, high, self._subscript)
+        return Query(binding.indexer, summed or binding.entries, low, high, self._subscript)
 
     def check(self, where: str, tables: Mapping[str, tuple[ValueType, ValueType]]) -> list[str]:
         """Raise ConfigError unless the table exists and the fields can always be compared.
 
         Returns the mistakes for which a node does not start.
         """
-        if not all(isinstance(name, str) for name in (self.table, *self.fields)):
+        if not all(isinstance(name, str) for name in (self.table, *self.fields, *self.sums)):
             raise ConfigError(f'{where}: an index takes names, as in Index("seats", "price")')
         if self.table not in tables:
             raise ConfigError(f"{where}: the machine has no dict called {self.table!r}")
         try:
             # Each table has the types of its keys and of its values. `Layout` checks the fields.
             layout = Layout(tables[self.table][1], self.fields)
+            for field in self.sums:
+                Layout(tables[self.table][1], self.fields, summed=field)
         except TypeError as error:
             raise ConfigError(f"{where}: {error}") from None
         return [
@@ -261,6 +288,6 @@ class Index[V]:
 
     def over(self, table: StoredDict, name: str = "") -> Index[V]:
         """Return a copy of this declaration that is bound to one node's table."""
-        bound: Index[V] = Index(self.table, *self.fields, unique=self.unique)
-        bound._binding = IndexBinding(table, self.fields, self.unique, name)
+        bound: Index[V] = Index(self.table, *self.fields, unique=self.unique, sums=self.sums)
+        bound._binding = IndexBinding(table, self.fields, self.unique, self.sums, name)
         return bound

@@ -114,7 +114,7 @@ class Indexer(CommittedIndexes):
         unseen, layer.unseen = layer.unseen, set()
         for name in unseen:
             if name in overlay.items:
-                after = self._entries_of_stored(index, name, overlay.items[name])
+                after = self.entries_of_stored(index, name, overlay.items[name], self.end_of(name))
                 layer.put(name, self.stored_entries(index, name), after)
             else:
                 layer.drop(name)
@@ -128,14 +128,14 @@ class Indexer(CommittedIndexes):
         A field may have a class without a sort key, such as a number of numpy, which storing would
         convert. In that case we encode the object, and index the result.
         """
+        end = self.end_of(name)
         try:
-            return self.entries_from(index, name, self.reader.indexed_part_of_copy(value))
+            return index.layout.entries(self.reader.indexed_part_of_copy(value), end)
         except TypeError:
             # Other nodes may lack the fallback below, and the write must fail on all alike.
             if self.has_old_query_rules():
                 raise
-        part = self.part_of_stored(name, self.table.form.keep(value))
-        return self.entries_from(index, name, part)
+        return self.entries_of_stored(index, name, self.table.form.keep(value), end)
 
     # For writes
 
@@ -168,7 +168,7 @@ class Indexer(CommittedIndexes):
                 # A `migrate` needs `prepare` even if the indexes are ready, for its scan limit.
                 if not self.is_ready or table.transaction.scan_items_max:
                     self.prepare(index)
-                for prefix in index.layout.prefixes(self.part_of_stored(name, stored)):
+                for prefix in self.entries_of_stored(index, name, stored, b""):
                     if not prefix.startswith(TOP):  # any number of items may have None
                         names_by_prefix.setdefault(prefix, []).append(name)
         if not names_by_prefix:
@@ -176,6 +176,8 @@ class Indexer(CommittedIndexes):
 
         entries = self.with_in_flight(index)
         for prefix, names in names_by_prefix.items():
+            if len(names) == 1 and not index.gaps and not entries.count(prefix, prefix + TOP):
+                continue
             # Items that were equal before the index existed can still be edited, so we check a
             # prefix only if it is new for some item. `end_of` gives the rest of an item's entry.
             existing = filter(table.existed_before, names)

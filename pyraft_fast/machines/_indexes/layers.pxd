@@ -1,5 +1,7 @@
 cimport cython
 
+from pyraft_fast._native._index cimport SortedEntries
+
 
 @cython.locals(found=list, more=list, at=int, mark=bytes)
 cpdef list take(entries, bytes first, bytes end, bint reverse, Py_ssize_t limit, int sequences)
@@ -9,7 +11,7 @@ cpdef tuple rest_of(bytes first, bytes end, bint reverse, bytes last)
 cdef class Layer:
     cdef public object below, unseen
     cdef public dict items
-    cdef object _hidden, _added
+    cdef SortedEntries _hidden, _added
 
     cpdef put(self, str name, list before, list after)
     cpdef drop(self, str name)

@@ -15,16 +15,15 @@ flight, and a layer with its own changes.
 from collections.abc import Iterator
 from typing import Any, Final, Protocol
 
-from pyraft_fast._native._index import SortedEntries
+from pyraft_fast._native._index import SortedEntries, Total
 
 # This byte has two uses. In front of an entry, it marks one that has a None among its fields, and
 # twice one with a NaN. As the end of a range, `prefix + TOP` is greater than all entries with that
 # prefix.
 TOP: Final = b"\xff"
-# How many of these sequences of entries a search covers.
+# How many of these sequences of entries a search covers. With NaN, there are three.
 UNMARKED: Final = 1
 WITH_NONE: Final = 2
-WITH_NAN: Final = 3
 PAGE_ENTRIES: Final = 64  # `all_between` takes this many at a time
 RUN_ENTRIES_MIN: Final = 8  # a shorter run of hidden entries is filtered instead of skipped
 
@@ -35,8 +34,14 @@ class EntrySet(Protocol):
     def __contains__(self, entry: bytes, /) -> bool:
         """Whether it has an entry."""
 
+    def sequences(self) -> int:
+        """How many sequences a search must cover."""
+
     def count(self, first: bytes, end: bytes, /) -> int:
         """How many entries lie in a range."""
+
+    def add_up(self, first: bytes, end: bytes, total: Total, sign: int, /) -> None:
+        """Add the summands of a range to `total`. If `sign` is -1, subtract them."""
 
     def between(self, first: bytes, end: bytes, reverse: bool, limit: int, /) -> list[bytes]:
         """Up to `limit` entries of a range, from the lowest on or from the highest."""
@@ -111,6 +116,16 @@ class Layer:
     def __contains__(self, entry: bytes) -> bool:
         return entry in self._added or (entry in self.below and entry not in self._hidden)
 
+    def sequences(self) -> int:
+        """Return how many sequences a search must cover."""
+        return max(self.below.sequences(), self._added.sequences())
+
+    def add_up(self, first: bytes, end: bytes, total: Total, sign: int) -> None:
+        """Add the summands of a range to `total`. If `sign` is -1, subtract them."""
+        self.below.add_up(first, end, total, sign)
+        self._hidden.add_up(first, end, total, -sign)
+        self._added.add_up(first, end, total, sign)
+
     def count(self, first: bytes, end: bytes) -> int:
         """Return how many entries lie in a range."""
         count: int = self.below.count(first, end)
@@ -119,13 +134,13 @@ class Layer:
     def between(self, first: bytes, end: bytes, reverse: bool, limit: int) -> list[bytes]:
         """Return up to `limit` entries of a range, from the lowest on or from the highest."""
         found = self._visible(first, end, reverse, limit)
-        if self._added.size and (added := self._added.between(first, end, reverse, limit)):
+        if self._added.size() and (added := self._added.between(first, end, reverse, limit)):
             return sorted(found + added, reverse=reverse)[:limit]
         return found
 
     def _visible(self, first: bytes, end: bytes, reverse: bool, limit: int) -> list[bytes]:
         """The first entries below that are not hidden."""
-        if not self._hidden.size:
+        if not self._hidden.size():
             return self.below.between(first, end, reverse, limit)
 
         found: list[bytes] = []

@@ -96,22 +96,20 @@ class OwnChanges:
         layer.removed.discard(name)
         if name in table.held:
             self._put(index, layer, name, indexer.entries_of_object(index, name, table.held[name]))
-            return
-
-        if table.changes.get(name) is not None:
-            part = indexer.part_of_stored(name, table.changes[name])
+        elif table.changes.get(name) is not None:
+            entries = indexer.entries_of_stored(
+                index, name, table.changes[name], indexer.end_of(name)
+            )
+            self._put(index, layer, name, entries)
         elif name not in table.changes and table.existed_before(name):  # a change was taken back
             layer.drop(name)
-            return
         elif name in layer.items or name not in table.changes:
-            # The item is gone, and `...` gives no entries. If the layer has the item, its entries
-            # below are known, so hiding it is cheap. If `changes` lacks it, it has expired or never
-            # existed, as when a failed `self.other` call had added it.
-            part = ...
+            # The item is gone. If the layer has it, its entries below are known, so hiding it is
+            # cheap. If `changes` lacks it, it has expired or never existed, as when a failed
+            # `self.other` call had added it.
+            self._put(index, layer, name, [])
         else:
             layer.removed.add(name)
-            return
-        self._put(index, layer, name, indexer.entries_from(index, name, part))
 
     def _put(self, index: Entries, layer: OwnLayer, name: str, entries: list[bytes]) -> None:
         """Set an item's entries in the layer. We decode its old value only as a last resort."""

@@ -29,7 +29,8 @@ cdef class Query:
     cdef list _entries(self, bint reverse, Py_ssize_t limit)
     @cython.locals(table=StoredDict, existing=list, expired_count=Py_ssize_t, removed=set)
     cdef list _existing(self, list entries, OwnChanges own, OwnLayer layer)
-    @cython.locals(own=OwnChanges, layer=OwnLayer)
     cpdef count(self)
+    @cython.locals(own=OwnChanges, layer=OwnLayer)
+    cdef bint _hide_gone(self) except -1
     @cython.locals(mark=bytes)
     cdef _count_unfiltered(self)

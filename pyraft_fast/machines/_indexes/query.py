@@ -14,9 +14,18 @@ The *subscript*, here "ann", fixes the first fields, and the *bounds* limit the 
 import sys
 from collections.abc import Callable
 from datetime import datetime
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._native._index import SortedEntries, comparable, entry_end, name_in, sort_key
+from pyraft_fast._native._index import (
+    SUMMAND_DIGITS_MAX,
+    SortedEntries,
+    Total,
+    comparable,
+    entry_end,
+    name_in,
+    sort_key,
+)
 from pyraft_fast.errors import CommandError, InvalidCursor
 from pyraft_fast.machines._indexes.bookmarks import NO_BOOKMARK, split_cursor, with_bookmark
 from pyraft_fast.machines._indexes.entries import (
@@ -28,7 +37,6 @@ from pyraft_fast.machines._indexes.entries import (
 from pyraft_fast.machines._indexes.layers import (
     TOP,
     UNMARKED,
-    WITH_NAN,
     WITH_NONE,
     EntrySet,
     rest_of,
@@ -38,6 +46,7 @@ from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
 from pyraft_fast.machines._values.standard_values import standard
 
 if TYPE_CHECKING:
+    from pyraft_fast.machines._indexes.columns import Summand
     from pyraft_fast.machines._indexes.entries import Entries
     from pyraft_fast.machines._indexes.indexer import Indexer
 
@@ -63,11 +72,6 @@ class Query:
         if not self._indexer.is_ready or table.transaction.scan_items_max:
             indexer.prepare(index)
 
-        # Earlier levels find the items with a None only by a subscript, and none with a NaN.
-        if table.transaction.refuses_mistakes():
-            self._sequences = WITH_NAN
-        else:
-            self._sequences = WITH_NONE if subscript else UNMARKED
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
         self._assigned: dict[str, Any] | None = None  # by name, if another dict replaces the table
@@ -94,6 +98,11 @@ class Query:
                 table.own_changes = OwnChanges(indexer)
             self._own = own = table.own_changes
             self._source = self._layer = own.layer_of(index, self._source)
+
+        self._sequences = self._source.sequences()
+        # Earlier levels find the items with a None only by a subscript, and none with a NaN.
+        if self._sequences > 1 and not table.transaction.refuses_mistakes():
+            self._sequences = WITH_NONE if subscript else UNMARKED
 
     # From bounds to a range of bytes
 
@@ -132,7 +141,8 @@ class Query:
         # With an empty sort key, `entry_end` gives the entry that an item of this name would have.
         self._first = entry_end(b"", standard(comparable(low[0]))) if low else b""
         # A zero byte gives the very next byte string, so "ann" is included and "anna" is not.
-        self._end = entry_end(b"", standard(comparable(high[0]))) + b"\0" if high else TOP
+        behind = b"\0" if self._index.layout.summand is None else b"\1"  # a summand begins with 0
+        self._end = entry_end(b"", standard(comparable(high[0]))) + behind if high else TOP
 
     def _prefix_of_bound(self, subscript: tuple[Any, ...], bound: Any) -> bytes | None:
         """The sort keys of a subscript, and of a bound for the next fields up to its first None.
@@ -335,20 +345,53 @@ class Query:
 
     def count(self) -> int:
         """How many entries there are."""
+        if self._hide_gone():
+            return self._count_unfiltered()
+        return len(self._entries(False, sys.maxsize))
+
+    def sum(self) -> int | Decimal:
+        """The sum of the entries' summands. Raises CommandError if it cannot be exact."""
+        summand: Any = self._index.layout.summand
+        total = Total()
+        if self._hide_gone():
+            mark = b""
+            for _ in range(self._sequences):
+                self._source.add_up(mark + self._first, mark + self._end, total, 1)
+                mark += TOP
+        else:
+            for entry in self._entries(False, sys.maxsize):
+                total.add(entry)
+        value = total.value(summand.is_decimal)
+        if value is None:
+            raise self._unsummable_error(summand)
+        return value
+
+    def _unsummable_error(self, summand: Summand) -> CommandError:
+        total = Total()
+        for entry in self._entries(False, sys.maxsize):
+            total.add(entry)
+            if total.value(summand.is_decimal) is None:
+                break
+        return CommandError(
+            f"{self._index.name} cannot add up {summand.title} of {self._table.store_name}"
+            f"[{name_in(entry)!r:.100}], which is no finite int or Decimal with at most "
+            f"{SUMMAND_DIGITS_MAX} digits on either side of the point. Correct that item"
+        )
+
+    def _hide_gone(self) -> bool:
+        """Hide the removed and expired items. Returns False if the caller must filter them."""
         own = self._own
         layer = self._layer
-        if own is not None and layer is not None:
-            if layer.removed:
-                for name in list(layer.removed):
-                    own.hide_removed(self._index, layer, name)
-                layer.removed = set()  # an emptied set keeps its capacity, and is slow to walk
-            if layer.has_expired:
-                # This clears `has_expired` only if it finds hiding the expired items worth the
-                # work.
-                own.hide_expired(self._index, layer, self._count_unfiltered())
-            if layer.has_expired:  # hiding them would cost more than filtering this range
-                return len(self._entries(False, sys.maxsize))
-        return self._count_unfiltered()
+        if own is None or layer is None:
+            return True
+        if layer.removed:
+            for name in list(layer.removed):
+                own.hide_removed(self._index, layer, name)
+            layer.removed = set()  # an emptied set keeps its capacity, and is slow to walk
+        if layer.has_expired:
+            # This clears `has_expired` only if hiding them costs less than filtering this range.
+            own.hide_expired(self._index, layer, self._count_unfiltered())
+        return not layer.has_expired
 
     def _count_unfiltered(self) -> int:
         count = self._source.count(self._first, self._end)

@@ -9,7 +9,6 @@ import pytest
 from msgspec.msgpack import Ext, decode, encode
 
 from pyraft_fast._native._entry import KIND_COMMANDS, CommandDecoder, packb, seal, unpackb
-from pyraft_fast._native._index import integers_order, sort_key, stored_fields_key
 from pyraft_fast._native._msgpack import is_decimal, new_reader, new_writer, pick, shared_length
 from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_plain, unpack_words
 
@@ -111,27 +110,3 @@ def test_decimals_are_recognized():
 def test_shared_length(size):
     assert shared_length(b"x" + b"a" * size + b"b" * 99, 1, b"a" * size + b"c" * 99, 0) == size
     assert shared_length(b"a" * size, 0, b"xy" + b"a" * 300, 2) == size
-
-
-@pytest.mark.parametrize("other_fields", [1, 20])
-def test_a_sort_key_from_stored_bytes_is_that_of_the_values(other_fields):
-    names, kinds = (encode("n"), encode("text")), sort_key(0)[:1] + sort_key("")[:1]
-    others = {f"f{at}": {"n": "text"} for at in range(other_fields)}
-    texts = ["", "a" * 31, "a" * 32, "a" * 255]
-    for number in [*EDGES, -1, True, 1.0, None, "1"]:
-        for text in [*texts, "a" * 256, "é", "a\0", 1]:
-            row = encode({"text": text, **others, "n": number})
-            is_plain = type(number) is int and 0 <= number < 2**32 and text in texts
-            expected = sort_key((number, text)) if is_plain else None
-            assert stored_fields_key(row, names, kinds) == expected
-    row = encode({"text": "abc", "n": 300})
-    assert not any(stored_fields_key(row[:size], names, kinds) for size in range(len(row)))
-    assert stored_fields_key(encode({"text": "a" * 255}), names[1:] * 3, kinds[1:] * 3) is None
-
-
-def test_a_sort_key_from_a_name_is_that_of_the_key():
-    for number in EDGES:
-        expected = sort_key((7, number)) if number < 10**15 else None
-        assert integers_order(f"[7,{number}]", 2) == expected
-    for name in ("", "[7]", "[7,-1]", "[7,1.5]", "[7,1,2]", '[7,"1"]', "[7,1]\0", "[7,]"):
-        assert integers_order(name, 2) is None
