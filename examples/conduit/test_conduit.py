@@ -92,6 +92,14 @@ def test_the_feed_merges_the_authors_that_a_user_follows(web, cluster):
     assert titles(web.get("/articles/feed", headers=ann)) == ["t1"]
 
 
+def test_an_article_adds_up_the_claps_of_its_fans(web):
+    ann, bob = join(web, "ann"), join(web, "bob")
+    path = publish(web, ann) + "/favorite"
+    for who, claps, expected in (ann, 3, 3), (bob, 50, 53), (bob, 7, 10):
+        assert web.post(f"{path}?claps={claps}", headers=who).json()["article"]["claps"] == expected
+    assert web.delete(path, headers=ann).json()["article"]["claps"] == 7
+
+
 def test_only_the_author_edits_an_article(web):
     ann, bob = join(web, "ann"), join(web, "bob")
     path, patch = publish(web, ann), {"article": {"title": "New", "body": "longer"}}

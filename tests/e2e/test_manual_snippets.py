@@ -103,17 +103,25 @@ def test_pages_list_each_of_a_customers_orders_once() -> None:
     shop = paste("indexes.md", "def history", "Shop")["Shop"]
     with Cluster(shop) as cluster:
         for number in range(50):
-            cluster[shop].add(str(number), ("ann", "bob")[number % 2])
+            cluster[shop].add(str(number), ("ann", "bob")[number % 2], 100)
         first = cluster[shop].history("ann")
         last = cluster[shop].history("ann", first.next)
     assert (len(first.items), len(last.items), last.next) == (20, 5, None)
     assert {order.customer for order in first.items + last.items} == {"ann"}
 
 
+def test_an_index_adds_up_a_customers_orders() -> None:
+    shop = paste("indexes.md", "def spent", "Shop")["Shop"]
+    with Cluster(shop) as cluster:
+        for id, customer, cents in ("a", "ann", 250), ("b", "bob", 100), ("c", "ann", 700):
+            cluster[shop].add(id, customer, cents)
+        assert cluster[shop].spent("ann", datetime(2000, 1, 1, tzinfo=UTC)) == 950
+
+
 def test_a_report_runs_on_a_snapshot(tmp_path: Path) -> None:
     shop, printed = define("indexes.md", "class Shop(")["Shop"], []
     with new_node(tmp_path, shop) as node, Client(node.addr) as client:
-        client[shop].add("a", "ann")
+        client[shop].add("a", "ann", 100)
         names = {"client": client, "Shop": shop, "Counter": Counter, "print": printed.append}
         run("indexes.md", "client.snapshot", **names)
     assert printed == [{"ann": 1}]

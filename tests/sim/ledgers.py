@@ -51,7 +51,7 @@ class Overdrawn(RaftException):
 
 class Ledger(Machine):
     bookings: dict[str, Booking]
-    by_number: Index[Booking] = Index("bookings", "number")
+    by_number: Index[Booking] = Index("bookings", "number", sums="visits")
     count: int = 0
     booked_at: datetime | None = None
     trail: str = "-" * 600  # long enough to be logged as patches
@@ -76,6 +76,8 @@ class Ledger(Machine):
         booking = self.bookings[name] = kind(self.count, uuid4().hex, at, 0, *more)
         for other in newest:
             self.bookings[other].visits += 1
+        if self.by_number.sum("visits", low=2) != max(self.count - 2, 0):
+            self.wrong.append(f"{name} finds a sum that differs from its table")
         return [booking.number, booking.drawn]
 
     @write

@@ -9,8 +9,10 @@ from uuid import uuid4
 
 from pyraft_fast import converts
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._native._index import Total
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.machines._indexes.indexer import Indexer
+from pyraft_fast.machines._indexes.layers import TOP
 from pyraft_fast.machines._versions import driver, migration, migration_job
 from pyraft_fast.machines._versions.job_context import JobContext
 from tests.sim.kinds import Client, Kind
@@ -91,10 +93,7 @@ class Buyers(Kind):
         for table in (it for one in lineage.releases.values() for it in one.tables.values()):
             for view in table.derived_views:
                 if isinstance(view, Indexer) and view._is_started and view._steps is None:
-                    items = {
-                        name: view.table.committed_value(name) for name in dict.keys(table.data)
-                    }
-                    self.require(view._indexed == items, "an index follows its dict", machine.nid)
+                    self.require(_follows_table(view), "an index follows its dict", machine.nid)
 
     async def _deploy_all(self) -> None:
         """The rollout ends with the faults, and its last release then reaches every node."""
@@ -133,6 +132,21 @@ class Buyers(Kind):
         for seat, cents in zip(self.seats, self.cents, strict=True):
             is_right = 0 <= cents / 100 - self.added[seat] <= self.unknown[seat]
             self.require(is_right, "a migration keeps every write", seat, cents, self.added[seat])
+
+
+def _follows_table(view: Indexer) -> bool:
+    """Whether the entries and sums are those that decoding all items gives."""
+    table = view.table
+    seats = {name: table.form.fetch(table.committed_value(name)) for name in dict.keys(table.data)}
+    for index in view.indexes:
+        wanted = [index.layout.entries(seat, view.end_of(name)) for name, seat in seats.items()]
+        if [[entry] for entry in index.between(b"", TOP)] != sorted(wanted):
+            return False
+        if index.layout.summand is not None:
+            index.sorted.add_up(b"", TOP, total := Total(), 1)
+            if total.value(False) != sum(seat.cents for seat in seats.values()):
+                return False
+    return True
 
 
 def _entry(machine: Machine) -> Any:

@@ -38,6 +38,7 @@ api = APIRouter(prefix="/api")
 
 Embedded = Body(embed=True)  # the API wraps each object, as in {"user": {...}}
 Limit = Annotated[int, Query(ge=1, le=100)]
+Claps = Annotated[int, Query(ge=1, le=50)]
 Offset = Annotated[int, Query(ge=0)]
 
 
@@ -145,8 +146,8 @@ async def remove(me: Me, slug: str) -> None:
 
 
 @api.post("/articles/{slug}/favorite")
-async def favorite(me: Me, slug: str) -> dict[str, FullArticle]:
-    return {"article": await db.favorite(me, slug)}
+async def favorite(me: Me, slug: str, claps: Claps = 1) -> dict[str, FullArticle]:
+    return {"article": await db.favorite(me, slug, claps)}
 
 
 @api.delete("/articles/{slug}/favorite")

@@ -41,6 +41,7 @@ class Article:
 class Favorite:
     user_id: int
     article_id: int
+    claps: int = 1
 
 
 @dataclass

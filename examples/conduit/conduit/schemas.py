@@ -76,6 +76,7 @@ class Preview(Schema):
     updated_at: Timestamp
     favorited: bool
     favorites_count: int
+    claps: int
     author: Profile
 
 

@@ -57,7 +57,7 @@ class Conduit(Machine):
 
     favorites: dict[tuple[int, int], Favorite]  # by user and article
     favorites_by_user: Index[Favorite] = Index("favorites", "user_id")
-    favorites_by_article: Index[Favorite] = Index("favorites", "article_id")
+    favorites_by_article: Index[Favorite] = Index("favorites", "article_id", sums="claps")
 
     comments: dict[int, Comment]
     comments_by_article: Index[Comment] = Index("comments", "article_id")
@@ -162,9 +162,9 @@ class Conduit(Machine):
         self._remove(self._own_article(slug, me))
 
     @write
-    def favorite(self, me: int, slug: str) -> FullArticle:
+    def favorite(self, me: int, slug: str, claps: int = 1) -> FullArticle:
         article = self._article(slug)
-        self.favorites[me, article.id] = Favorite(self.user(me).id, article.id)
+        self.favorites[me, article.id] = Favorite(self.user(me).id, article.id, claps)
         return self._full(article, me)
 
     @write
@@ -207,6 +207,7 @@ class Conduit(Machine):
             updated_at=article.updated_at,
             favorited=(me, article.id) in self.favorites,
             favorites_count=self.favorites_by_article[article.id].count(),
+            claps=self.favorites_by_article[article.id].sum("claps"),
             author=self._profile(self.users[article.author_id], me),
         )
 

@@ -36,7 +36,7 @@ class First(Machine, name="seats"):
 
 class Second(Machine, name="seats", version=2, earlier=[First]):
     places: Table[str, Seat]
-    by_price: Index[Seat] = Index("places", "cents")
+    by_price: Index[Seat] = Index("places", "cents", sums="cents")
 
     @converts("places", source="seats")
     @staticmethod

@@ -10,6 +10,8 @@ from tests.unit.machines.programs import kinds, statements
 from tests.unit.machines.programs.kinds import NONE, SORTABLE, Kind, collection, union, value
 from tests.unit.machines.programs.player import Step
 
+SUMMABLE = ["int", "limited", "decimal"]
+
 
 class Drawing:
     """One program, in two releases."""
@@ -49,6 +51,8 @@ class Drawing:
         """f0 to f2 can be indexed, f3 is anything, and the last release loses f4."""
         rng, draw = self._rng, self._kinds
         simple = [draw.simple(SORTABLE) for _ in range(3)]
+        if rng.random() < 0.4:
+            simple[rng.randrange(2)] = draw.simple(SUMMABLE)
         styles = [*kinds.RECORDS, "dataclass", "model"]
         inner = draw.record(rng.choice(styles), simple[2:])
         several = [collection(form, simple[2]) for form in ("list", "tuple")]
@@ -85,8 +89,9 @@ class Drawing:
 
     def _source(self) -> str:
         is_unique = self._rng.random() < 0.4
+        sums = [f"f{at}" for at in range(2) if self._row.parts[at].has(*SUMMABLE)]
         indexes = [
-            f"by{at}=Index('rows', {repr([*fields])[1:-1]}, unique={is_unique and at == 2})"
+            f"by{at}=Index('rows', *{[*fields]}, unique={is_unique and at == 2}, sums=SUMS)"
             for at, fields in enumerate(self._indexes)
         ]
         return (
@@ -96,6 +101,7 @@ class Drawing:
             + f"def p(row) -> Union[{self._row.parts[0].text}, None]:\n"
             + "    return None if row.f1 is None else row.f0\n"
             + "Row.p = property(p)\n"
+            + f"SUMS = {sums}\n"
             + f"INDEXES = dict({', '.join(indexes)})\n"
         )
 

@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 from copy import copy, deepcopy
 from datetime import UTC, datetime
+from decimal import localcontext
 from ipaddress import IPv4Address
 from itertools import product
 from math import isnan
@@ -166,6 +167,12 @@ class PlainIndex:
 
     def count(self, **bounds: Any) -> int:
         return len(self.keys(**bounds))
+
+    def sum(self, name: str, **bounds: Any) -> Any:
+        rows = self.values(**bounds)
+        numbers = [row[name] if isinstance(row, dict) else getattr(row, name) for row in rows]
+        with localcontext(prec=100):
+            return sum(number for number in numbers if number is not None)
 
     def get(self, *value: Any) -> Any:
         if value and () in ranks(*value):  # None matches no item

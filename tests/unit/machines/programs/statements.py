@@ -110,6 +110,7 @@ out = X.get(B)
 out = pages(X, low=B, limit=1 + N, reverse=Y)
 out = pages(X, limit=1 + N, reverse=Y, where=lambda row: (f1_of(row) is None) == Y)
 out = X.keys(high=B), X.get()
+out = [str(X.sum(name, low=B, high=B)) for name in SUMS]
 """.strip().splitlines()
 TIMERS: Final = [
     *(f"m.timers.after({3 + key} + 10 * N, key='{key}').put(K, V)" for key in range(3)),
