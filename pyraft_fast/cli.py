@@ -33,11 +33,12 @@ lazy from pyraft_fast._server.groups.launcher import launch
 lazy from pyraft_fast._server.process import log_output, standalone
 lazy from pyraft_fast._server.process.check import report
 lazy from pyraft_fast._storage.dump import lines
-lazy from pyraft_fast._tools import recover, versions
+lazy from pyraft_fast._tools import recover, repair, versions
 lazy from pyraft_fast._tools.bench.run import run as run_bench
 lazy from pyraft_fast._tools.console import dev, state, status
 lazy from pyraft_fast._tools.data import backup, importer, log, purge, rebalance, restore
 lazy from pyraft_fast._tools.replay.command import run as run_replay
+lazy from pyraft_fast._tools.sql.command import run as run_sql
 lazy from pyraft_fast.raft import node_of
 
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
@@ -52,6 +53,7 @@ try it out:
   dev [program.py]    run a cluster of three in this terminal; -m runs a package
   status [ADDRESS]    show the members, the leader, groups and machines
   state MACHINE       show the state of a typed machine
+  sql [QUERY]         answer a question about the typed machines
   bench               measure nodes beside redis-server on this host
 
 move data:
@@ -65,6 +67,7 @@ move data:
 upgrade and repair:
   versions            show a cluster's versions, and what a --program would change
   replay              run a node's log through changed handlers, and compare
+  repair              set, delete or copy back items of a typed machine
   recover             carry on with a survivor if a majority is lost for good
   dump                print a log or snapshot file as readable lines
 
@@ -76,6 +79,8 @@ SYNONYMS = {
     **dict.fromkeys(("start", "run", "serve", "server", "up", "cluster", "demo"), "dev"),
     **dict.fromkeys(("info", "health", "members", "nodes", "ps"), "status"),
     **dict.fromkeys(("show", "inspect", "get"), "state"),
+    **dict.fromkeys(("query", "select", "report"), "sql"),
+    **dict.fromkeys(("correct", "edit", "fix", "update"), "repair"),
     "export": "backup",
     "erase": "purge",
     "benchmark": "bench",
@@ -192,9 +197,11 @@ COMMANDS: dict[str, Callable[[Sequence[str]], int]] = {
     "purge": lambda argv: purge.run(argv, sys.stdout),
     "rebalance": lambda argv: rebalance.run(argv, sys.stdout),
     "recover": lambda argv: recover.run(argv, sys.stdout, sys.stdin),
+    "repair": lambda argv: repair.run(argv, sys.stdout, sys.stdin),
     "replay": replay,
     "restore": lambda argv: restore.run(argv, sys.stdout),
     "log": lambda argv: log.run(argv, _put_out, sys.stderr),
+    "sql": lambda argv: run_sql(argv, sys.stdout, sys.stdin),
     "state": lambda argv: state.run(argv, sys.stdout),
     "status": lambda argv: status.run(argv, sys.stdout),
     "versions": lambda argv: versions.run(argv, sys.stdout),

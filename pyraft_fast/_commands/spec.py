@@ -248,7 +248,9 @@ class CommandSpec:
         found = [*self._subjects(), "fast" if self.fast else "slow"]
         if self.is_blocking:
             found.append("blocking")
-        if self.source is not Source.BUILT_IN or self.is_wrapper:
+        # The right to call a machine must not include its repairs, which are for admins.
+        is_repair = self.machine and self.acl == ADMIN
+        if (self.source is not Source.BUILT_IN or self.is_wrapper) and not is_repair:
             found.append(self.machine or CUSTOM)
         return frozenset(found)
 
@@ -382,10 +384,8 @@ def spec_for(
     else:
         words = [f"argument{at}" for at in range(1, min(least, 8) + 1)]
         fields["syntax"] = " ".join(words if most == least else [*words, "[argument ...]"])
-        fields["summary"], fields["acl"] = (
-            "A handler of this program.",
-            "" if kind == LOCAL else kind,
-        )
+        fields["summary"] = "A handler of this program."
+        fields["acl"] = own.acl or ("" if kind == LOCAL else kind)
     fields |= _documented(name, own.adapts or function)
     if own.adapts is not None:
         fields["syntax"] = own.syntax

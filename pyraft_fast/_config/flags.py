@@ -24,7 +24,6 @@ USUAL_FLAGS: Final = {
     "-i ID": "the node's id",
     "-e LIST": "other members, separated by commas: [ID/]HOST:PORT",
     "--dir FOLDER": "folder for the data (default: .)",
-    "--config FILE": "read settings from a file like redis.conf",
     "--http HOST:PORT": "serve a status page, metrics and probes",
     "--maxmemory BYTES": "memory that this node may use, such as 2gb",
     "--requirepass-file FILE": "password that clients must give",
@@ -132,7 +131,12 @@ class _ShortHelp(argparse.Action):
 
     def __call__(self, parser: Any, args: Any, value: Any, flag: Any = None) -> None:
         width = max(map(len, USUAL_FLAGS))
-        lines = [parser.format_usage(), parser.description.rstrip(), "", "a node's usual flags:"]
+        lines = [
+            parser.format_usage().rstrip(),
+            parser.description.rstrip(),
+            "",
+            "a node's usual flags:",
+        ]
         lines += [f"  {name:{width}}  {text}" for name, text in USUAL_FLAGS.items()]
 
         usual = {name.split()[0] for name in USUAL_FLAGS}

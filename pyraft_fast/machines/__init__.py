@@ -30,10 +30,11 @@ The modules beside them connect machines to a node:
     _command       puts a method into the handler table, with `_preparation`, `_command_run` and
                    `_waiting`
     _refusal       the mistakes in a class for which a node does not start
-    _reading       runs other functions like reads, for the next three modules
+    _reading       runs other functions like reads, for the next four modules
     _changes       `node.changes` and `node.until`
     _preview       the state as the status page shows it
     _state_report  the state as RAFT.STATE shows it
+    _repair_preview  the changes that an operator's repair would make
 
 These words recur:
 

@@ -19,10 +19,11 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import with_words
-from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
+from pyraft_fast._commands.spec import ADMIN, DeclaredVersion, Source, mark
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._classes import repairs
 from pyraft_fast.machines._command_run import make_run
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.version_switch import VersionSwitch
@@ -66,6 +67,7 @@ class MachineCommand:
         }
         self._arguments_min = {version: method.least for version, method in self._methods.items()}
         check_count = partial(refuse_newer_parameters, lineage, self._methods)
+        self._is_repair = self.newest.function is repairs.repair_items
         self._switch = VersionSwitch(
             name, lineage, executor, self.runs, self._arguments_min, check_count
         )
@@ -81,6 +83,8 @@ class MachineCommand:
         methods = self._methods.values()
         if any(form.traits.has_secrets for method in methods for form in method.forms):
             self._executor.secrets[self._name] = self._is_secret
+        elif self._is_repair:  # its keys and values have no types of their own
+            self._executor.secrets[self._name] = lambda at: at >= repairs.FIRST_ITEM_AT
 
     def spec(self) -> list[Any]:
         """Return the command's entry for the handler table, in pyraft's layout."""
@@ -157,6 +161,8 @@ class MachineCommand:
             mark(handler, prepare=preparation.hook(), grows=method.grows)
             if method.waits or method.is_idle:
                 mark(handler, idle=self._dry_run)
+        if self._is_repair:
+            mark(handler, acl=ADMIN, grows=repairs.may_grow)
         self._mark_for_old_logs(handler, version)
         return handler
 

@@ -27,7 +27,7 @@ from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast._store.results import store_change
 from pyraft_fast._store.store import Store
-from pyraft_fast._store.words import Words
+from pyraft_fast._store.words import Words, option
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class
@@ -40,6 +40,7 @@ from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._instance import make_machine
 from pyraft_fast.machines._preview import preview
 from pyraft_fast.machines._reading import settled_read, waiting_read
+from pyraft_fast.machines._repair_preview import preview_repair
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state_report import report_state
@@ -294,13 +295,26 @@ class Machines:
 
     def report_state(self, words: Words) -> str:
         """The reply to RAFT.STATE. Call it in a read."""
-        return report_state(self.versions.lineages, self.reading, words)
+        lineage = self._lineage_named(str(words[1]))
+        if len(words) < 5 or option(words[3]) != "REPAIR":
+            return report_state(lineage, self.reading, words)
+
+        def state(machine: Machine) -> str:
+            return preview_repair(lineage, str(words[2]), words[4])
+
+        shown: str = settled_read(lineage, state)()
+        return shown
+
+    def _lineage_named(self, name: str) -> Lineage:
+        lineages = self.versions.lineages
+        if name not in lineages:
+            known = ", ".join(sorted(lineages)) or "none"
+            raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
+        return lineages[name]
 
     def preview(self, name: str, section: str, offset: int, key: str | None) -> Any:
         """Some of a machine's state, for the status page. Call it in a read."""
-        if name not in self.versions.lineages:
-            raise CommandError(f"this node has no machine {name!r:.100}")
-        release = self.versions.lineages[name].newest
+        release = self._lineage_named(name).newest
 
         def state(machine: Machine) -> Any:
             return preview(release, section, offset, key)

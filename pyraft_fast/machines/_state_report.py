@@ -11,7 +11,7 @@ node that has no machines.
 """
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final
 
@@ -38,20 +38,15 @@ VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 type Reading = Callable[[type[Machine], Callable[[Machine], Any]], Callable[[], Any]]
 
 
-def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words) -> str:
+def report_state(lineage: Lineage, reading: Reading, words: Words) -> str:
     """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page
     or 0. Each page is a separate read, so items that are removed between two pages shift the rest.
     The first page of several may have `stored`; see `_backup_hint`.
     """
-    name = str(words[1])
-    if name not in lineages:
-        known = ", ".join(sorted(lineages)) or "none"
-        raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
-
-    shape = lineages[name].newest.shape
-    stored = lineages[name].newest.machine._fields.data
+    name, shape = lineage.name, lineage.newest.shape
+    stored = lineage.newest.machine._fields.data
     # An implicit field has no annotation, and is shown only once a write has assigned it.
     assigned = {field: form for field, form in shape.implicit.items() if field in stored}
     forms = {shape.attribute(name): form for name, form in (shape.fields | assigned).items()}
@@ -79,7 +74,7 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
     shown = reading(shape.kind, state)()
     # This is the first page of one dict, and more pages follow.
     if len(words) == 3 and shown[fields[0]].get("next"):
-        shown[fields[0]] |= _backup_hint(lineages[name], fields[0])
+        shown[fields[0]] |= _backup_hint(lineage, fields[0])
     return json.dumps({"machine": name, "version": shape.version, "fields": shown})
 
 
@@ -125,7 +120,7 @@ def _field(machine: Machine, name: str, form: ValueType) -> dict[str, Any]:
         value = getattr(machine, name)
     except AttributeError:  # it was never set, and has no default
         return {"type": form.title}
-    return {"type": form.title, "value": json.loads(_encoded(form, value))}
+    return {"type": form.title, "value": json.loads(shown_json(form, value))}
 
 
 def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[str, Any]:
@@ -146,7 +141,7 @@ def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[st
     secret_commands = _secret_commands(table)
     items, size_bytes = [], 0
     for key in islice(keys, count_max):
-        pair = _encoded(table.key_form, key), _encoded(table.form, table[key])
+        pair = shown_json(table.key_form, key), shown_json(table.form, table[key])
         shown_key, value = map(json.loads, pair)
         if secret_commands and table[key].command in secret_commands:
             value = _masked_timer(value)
@@ -170,7 +165,7 @@ def _secret_commands(table: StoredDict) -> set[str]:
 
 
 def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
-    if isinstance(timer, str):  # `_encoded` has cut it to a text, which may show the arguments
+    if isinstance(timer, str):  # `shown_json` has cut it to a text, which may show the arguments
         return MASK
     masked = {**timer, "arguments": MASK}
     if masked.get("error"):  # it may quote the arguments
@@ -188,7 +183,7 @@ def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:
     return keys_at(table.data, [*range(start, stop)])
 
 
-def _encoded(form: ValueType, value: Any) -> bytes:
+def shown_json(form: ValueType, value: Any) -> bytes:
     """Return a value as JSON, or its `repr` if JSON cannot hold it, as with tuples for keys."""
     if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
         return _cut(repr(value[:VALUE_BYTES_MAX]))

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import re
-import runpy
 import shutil
 import signal
 import subprocess
@@ -16,7 +15,6 @@ from typing import Any
 import pytest
 import redis
 
-from pyraft_fast import RaftNode
 from pyraft_fast._tools.data.rounds import Copier
 from pyraft_fast._tools.data.source import ImportSource, read_url
 from pyraft_fast._tools.data.target import ImportTarget
@@ -33,7 +31,6 @@ from tests.e2e.cluster import (
 from tests.e2e.redis_source import everything, fill, port_of, redis_server, url
 from tests.e2e.redis_source import source as source
 from tests.support.certificates import Authority
-from tests.support.manual import blocks
 
 PAGES = "".join((ROOT / "docs" / name).read_text() for name in ("from-redis.md", "backup.md"))
 # test_archive.py covers the sections on archives.
@@ -117,39 +114,6 @@ def test_the_commands_on_the_pages_work_as_typed(
         assert len(serving) == 3, "the last block starts three nodes"
     finally:
         end_all(running)
-
-
-def test_the_tutorials_bookings_are_exported_to_sql(tmp_path: Path) -> None:
-    shutil.copy(ROOT / "examples/tutorial/seats.py", tmp_path)
-    _, export = blocks("backup.md", "python")
-    (tmp_path / "export.py").write_text(export)
-    (session,) = [text for text in blocks("backup.md", "console") if "export.py" in text]
-    seats = runpy.run_path(str(tmp_path / "seats.py"))["Seats"]
-    address = f"{LOOPBACK}:{free_port()}"
-    with RaftNode("1", address, folder=tmp_path / "n1", machines=[seats]) as node:
-        node.sync[seats].book("a1", "ann")
-        run("backup", address, "today.backup", cwd=tmp_path)
-
-    for _ in range(2):  # the second export replaces the first
-        words = [sys.executable, "export.py"]
-        printed = subprocess.check_output(words, cwd=tmp_path, env=ENVIRONMENT, text=True)
-        assert session == f"$ python3 export.py\n{printed}"
-
-
-def test_lost_bookings_are_copied_back_and_later_ones_stay(tmp_path: Path) -> None:
-    shutil.copy(ROOT / "examples/tutorial/seats.py", tmp_path)
-    copy_back, _ = blocks("backup.md", "python")
-    seats = runpy.run_path(str(tmp_path / "seats.py"))["Seats"]
-    with RaftNode("1", f"{LOOPBACK}:0", folder=tmp_path / "n1", machines=[seats]) as node:
-        node.sync[seats].book("a1", "ann")
-        node.sync[seats].book("a2", "ann")
-    run("restore", "n1", "-i", "1", "--dir", "new", cwd=tmp_path)
-
-    with RaftNode("1", f"{LOOPBACK}:0", folder=tmp_path / "live", machines=[seats]) as node:
-        node.sync[seats].book("a2", "bob")
-        (tmp_path / "copy_back.py").write_text(copy_back.replace("127.0.0.1:5010", node.addr))
-        subprocess.check_call([sys.executable, "copy_back.py"], cwd=tmp_path, env=ENVIRONMENT)
-        assert [node.sync[seats].owner(seat) for seat in ("a1", "a2")] == ["ann", "bob"]
 
 
 def end_all(running: list[subprocess.Popen[bytes]]) -> None:

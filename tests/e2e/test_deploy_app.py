@@ -97,7 +97,7 @@ class BalancedHosts:
                 script = f'#!/bin/sh\nexec {sys.executable} -m {tool.replace("-", "_")} "$@"\n'
                 self.save(f"{release}/venv/bin/{tool}", script, host)
         with self.path("/opt/seats/2/seats.py", host).open("a") as source:
-            source.write(block("def correct", "python"))
+            source.write(block("def pass_on", "python"))
         self.path("/opt/seats/current", host).symlink_to("1")
 
     def run(self, text: str, host: int = 1) -> str:
@@ -111,7 +111,6 @@ class BalancedHosts:
         for exchange in session.split("$ ")[1:]:
             line, _, shown = exchange.partition("\n")
             printed = self.run(line.replace("redis-cli", "redis-cli --no-raw"))
-            printed = re.sub(r"[\d,]+ items", "1 item", printed)  # the test books more seats
             assert printed.strip() == shown.strip()
 
     def request(self, method: str, path: str, place: tuple[int, int] = (9, 80)) -> int:
@@ -199,10 +198,11 @@ def test_no_request_fails_in_a_release_a_correction_and_a_rollback(site: Balance
     with bookings_succeed(site):
         for host in HOSTS:
             assert site.run(block("switch.sh 2"), host).split()[-1] == "ok"
-        site.follow(block("seats.correct", "console"))
+        assert site.run("redis-cli -p 5010 seats.pass_on a1 ann ann") == "1"
+        site.follow(block("repair set", "console"))
         for host in HOSTS:
             site.run(block("switch.sh 1"), host)
-    assert "unknown command" in site.run("redis-cli -p 5010 seats.correct a1 anne ann")
+    assert "unknown command" in site.run("redis-cli -p 5010 seats.pass_on a1 anne ann")
     assert site.run("curl 10.0.0.9:80/seats/a1") == '{"owner":"anne"}'
 
 

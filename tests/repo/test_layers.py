@@ -68,6 +68,8 @@ LAYERS: dict[str, set[str]] = {
     | {"_calling.snapshots", "_config.files", "machines"}
     | {"_server", "_server.groups", "_server.zookeeper", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_config.files", "_consensus", "_server.groups", "_storage"},
+    "_tools.repair": {"_commands", "_config", "_tools.data", "machines"},
+    "_tools.sql": {"_commands", "_config", "_storage", "_tools.data", "machines", "protocol"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"}
     | {"_config.files"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
@@ -75,7 +77,8 @@ LAYERS: dict[str, set[str]] = {
     | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},
     "cli": {"_config", "_node.command_line", "_server", "_server.groups", "_storage", "raft"}
     | {"_node"}
-    | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
+    | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")}
+    | {"_tools.repair", "_tools.sql"},
     "run_raft": {"cli"},
     "__main__": {"cli"},
     "__init__": {

@@ -9,7 +9,7 @@ from typing import Final
 CLIENTS: Final = (
     "queues", "streams", "messages", "transactions", "machines", "timers", "waiting",
     "unique indexes", "leases", "bad calls", "migrations", "users", "zookeeper", "scripts",
-    "retrying",
+    "retrying", "repairs",
 )  # fmt: skip
 # These count as seen only if they strike. Each is a method of `Nemesis`, with this weight.
 FAULTS: Final = {

@@ -32,6 +32,7 @@ ERRORS: Final = (
     "FORGOTTEN",
     "TOOLATE",
     "DUPLICATE",
+    "ERR shelf.boxes",  # a repair is refused
     "ERR office.claim cannot index",
     "WRONGPASS",
     "NOPERM",

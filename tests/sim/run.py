@@ -47,6 +47,7 @@ from tests.sim.operator import Operator
 from tests.sim.programs import WORKERS
 from tests.sim.progress import Progress
 from tests.sim.queues import Queues
+from tests.sim.repairs import Repairers
 from tests.sim.retries import Retriers
 from tests.sim.seats import Buyers
 from tests.sim.shape import Options, Shape, add_features, draw
@@ -58,7 +59,8 @@ from tests.unit.raft.invariants import require
 CLUSTER = 0xC1
 KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers, Ledgers)}
 ALL_KINDS = KINDS | {
-    kind.name: kind for kind in (*OFFICE_KINDS, Buyers, Logins, Sessions, Backlogs, Retriers)
+    kind.name: kind
+    for kind in (*OFFICE_KINDS, Buyers, Logins, Sessions, Backlogs, Retriers, Repairers)
 }
 SETTLE_SECONDS = 2.0  # most new clusters are serving by then
 FAULT_SECONDS_MIN = 0.5

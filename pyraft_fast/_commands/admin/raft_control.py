@@ -196,7 +196,7 @@ def do_versions(node: AdminHost, words: Words) -> object:
 
 
 @COMMANDS.read(
-    "RAFT.STATE key [field] [FROM offset|ITEM name]",
+    "RAFT.STATE key [field] [FROM offset|ITEM name|REPAIR plan]",
     "0.4.0",
     "Shows the state of a typed machine as JSON.",
     group="cluster",

@@ -64,6 +64,8 @@ def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[s
         return [texts[0], *texts[1:2], *[REDACTED] * (len(texts) - 2)]
     if name == "acl":  # any rule may contain a password
         return [*texts[:3], *[REDACTED] * (len(texts) - 3)]
+    if name == "raft.state" and len(texts) > 4 and texts[3].upper() == "REPAIR":
+        return [*texts[:4], REDACTED]  # the plan has the new values
     if name == "config":
         for at in range(2, len(texts) - 1, 2):  # CONFIG SET name value name value ...
             option = texts[at].lower()

@@ -7,7 +7,7 @@ object's field by its name, and a parameter by its position, as in "desk.login 2
 argument of `login`. Fields whose names look secret are hidden too.
 """
 
-import json
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
@@ -19,12 +19,23 @@ from pyraft_fast._commands.pins import TEXT, is_typed
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
 from pyraft_fast._store.agreement import MACHINES, unpinned
+from pyraft_fast._store.words import raw, text
 from pyraft_fast._tools.data.timeline import system_commands
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import StorageError
+from pyraft_fast.machines._classes.repairs import (
+    FIRST_ITEM_AT,
+    REPAIR,
+    WORDS_PER_ITEM,
+    Action,
+    Copy,
+)
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import GIVEN
 from pyraft_fast.machines._values.conversions.words import PREPARED, VERBATIM
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.history import Display, Mark
 
 
 class Json(str):
@@ -36,6 +47,23 @@ class Json(str):
         made = super().__new__(cls, plain.to_json(data))
         made.data = data
         return made
+
+
+def _secret_parts(machine: str, entry: CatalogEntry) -> Iterator[str]:
+    """Yield the stored keys and values that hold secrets, like "desk.users[]", for repairs."""
+    display = entry.history.display if entry.history else Display()
+    for field, marks in display.marks.items():
+        for path in (path for path, mark in marks.items() if mark is Mark.SECRET):
+            part = ".keys()" if path.startswith(".keys()") else "[]"
+            yield f"{machine}.{display.attributes.get(field, field)}{part}"
+
+
+def _copied(word: Any) -> Any:
+    """The data of an item that a repair copies. Bytes are taken for msgpack if they can be."""
+    with suppress(msgspec.DecodeError, AttributeError):
+        word = msgspec.msgpack.decode(raw(word), type=Copy).stored
+        return plain.decode(word) if type(word) is bytes else word
+    return word
 
 
 class Arguments:
@@ -50,33 +78,53 @@ class Arguments:
 
         We collect them in advance, since a call can be logged before its class's catalog entry.
         """
-        entries: list[Any] = []
+        entries: list[tuple[str, Any]] = []
 
         # Read only the catalog, from the oldest and the newest snapshot.
         for start in self._past.snapshots[:1] + self._past.snapshots[1:][-1:]:
             with suppress(StorageError):  # the listing reports damage
                 store = read_stores(start.path, lambda _: False)
-                entries += store.databases.enter(MACHINES).data.values()
+                entries += store.databases.enter(MACHINES).data.items()
 
         # These two system commands change the catalog, and may carry the new entry as JSON in their
         # fifth word. Searching the bytes first saves decoding most of the log.
         for record in self._past.entries(0):
-            for name in (MIGRATE, COMPUTED_STEP) if b'"secrets"' in record else ():
-                entries += [word for words in system_commands(record, name) for word in words[4:5]]
+            for name in (MIGRATE, COMPUTED_STEP) if b'"secret' in record else ():
+                steps = system_commands(record, name)
+                entries += [(words[1], word) for words in steps for word in words[4:5]]
 
-        found = (json.loads(entry) for entry in entries if isinstance(entry, bytes))
-        return {name for entry in found for name in entry.get("secrets", ())}
+        secrets: set[str] = set()
+        for machine, encoded in entries:
+            if isinstance(encoded, bytes):
+                entry = catalog.decode(encoded)
+                secrets.update(entry.secrets, _secret_parts(machine, entry))
+        return secrets
 
     def shown(self, words: list[Any]) -> list[Any]:
         """Return a command's words with objects as JSON, and with secrets replaced."""
         name = unpinned(str(words[0]).lower())  # without a version such as "@2"
         if "." not in name:  # a call is named like "desk.login"
             return words
+        if name.endswith(f".{REPAIR}"):
+            return [*words[:FIRST_ITEM_AT], *self._repaired(name.partition(".")[0], words)]
         is_from_python = is_typed(str(words[0]))
         return [
             REDACTED if f"{name} {at}" in self._secrets else self._word(word, is_from_python)
             for at, word in enumerate([str(words[0]).removesuffix(TEXT), *words[1:]])
         ]
+
+    def _repaired(self, machine: str, words: list[Any]) -> Iterator[Any]:
+        """Yield the keys and values of a repair. Stamps stay out: they hash the old values."""
+        _, action, field, *items = (text(word) if type(word) is bytes else word for word in words)
+        for key, value in zip(items[::WORDS_PER_ITEM], items[1::WORDS_PER_ITEM], strict=False):
+            if key:  # a single value has none
+                yield REDACTED if f"{machine}.{field}.keys()" in self._secrets else key
+            if action == Action.DELETE:
+                continue
+            if f"{machine}.{field}[]" in self._secrets or SECRET_NAME.search(f"{field} {key}"):
+                yield REDACTED
+            else:
+                yield self._word(_copied(value) if action == Action.COPY else value, False)
 
     def _word(self, word: Any, is_from_python: bool) -> Any:
         """Return one argument as it is shown. If it cannot be decoded, it stays as it is."""

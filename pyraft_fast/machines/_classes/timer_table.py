@@ -56,11 +56,7 @@ class TimerTable(StoredDict):
         self.calls = TimerCalls(transaction, methods)
 
         # Arguments are stored as plain data, so only the method can tell that they are secret.
-        self.secret_commands = {
-            name
-            for name, method in self.calls.writes.items()
-            if any(form.traits.has_secrets for form in method.forms)
-        }
+        self.secret_commands = writes_with_secrets(methods)
 
         self.by_due: Index[Timer] = Index(store_name, "due").over(self)
         self._by_clock: Index[Timer] = Index(store_name, "clock", "due").over(self)
@@ -287,6 +283,15 @@ class TimerTable(StoredDict):
         if self.overlay is not None and isinstance(value, Timer):
             _check_due(value)
         return super().encode_item(form, name, value, before)
+
+
+def writes_with_secrets(methods: Mapping[str, Method]) -> set[str]:
+    """The writes among a machine's commands that take a secret such as a `SecretStr`."""
+    return {
+        name
+        for name, method in methods.items()
+        if method.is_write and any(form.traits.has_secrets for form in method.forms)
+    }
 
 
 def firing(field: str) -> Callable[..., bool]:

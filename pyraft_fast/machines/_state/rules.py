@@ -67,6 +67,8 @@ class MachineRules:
         self.refuses_mistakes = level >= rules.REFUSED_MISTAKES
         # A dict behind an alias may be a table, and a `Final` field follows its class.
         self.has_exact_types = level >= rules.EXACT_TYPES
+        # An operator can set, delete and copy back items.
+        self.has_repairs = level >= rules.ITEM_REPAIRS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -15,8 +15,9 @@ from pyraft_fast.machines._values.places import homes_in, spellings_of
 from pyraft_fast.machines._values.traits.contents import holds_secret
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.command_schemas import command_schema
+from pyraft_fast.machines._versions.display import display_of
 from pyraft_fast.machines._versions.first_defaults import constant_defaults
-from pyraft_fast.machines._versions.history import CommandSchema
+from pyraft_fast.machines._versions.history import CommandSchema, Display
 from pyraft_fast.machines._versions.labels import Labels, labels, labels_of
 from pyraft_fast.machines._versions.schema import (
     Schema,
@@ -78,6 +79,11 @@ class Description:
     def commands(self) -> dict[str, CommandSchema]:
         """The parameters and the answer of each command."""
         return {name: command_schema(method) for name, method in self.shape.methods.items()}
+
+    @cached_property
+    def display(self) -> Display:
+        """The names and secrets by which tools show its data."""
+        return display_of(self.shape)
 
     @cached_property
     def labels(self) -> dict[str, Labels]:

@@ -8,6 +8,7 @@ recorded, whose migration we then take to have run. Other releases read these st
 their fields must keep their names.
 """
 
+from enum import StrEnum
 from typing import Final
 
 import msgspec
@@ -51,6 +52,26 @@ class CommandSchema(msgspec.Struct, frozen=True, omit_defaults=True):
     answer_labels: Labels = {}
 
 
+class Mark(StrEnum):
+    """A fact about the values at one path that their type in the schema does not show."""
+
+    SECRET = "secret"
+    OPEN = "open"  # a record that takes undeclared fields
+    TAG_FIRST = "tag first"  # a record that is stored as an array, behind its tag
+
+
+class Display(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How tools show the data of the recorded class, which they do not have."""
+
+    attributes: dict[str, str] = {}  # the machine's renamed fields, by their stored names
+    constants: list[str] = []  # the `Final` fields, whose recorded defaults may be out of date
+    marks: dict[str, dict[str, Mark]] = {}  # by field, and by path as labels spell it
+    # The declared order of stored names, since a schema is stored sorted. A record's key is a field
+    # with a path, as in "orders[]", and the machine's is "".
+    orders: dict[str, list[str]] = {}
+    secret_writes: list[str] = []  # whose timers' arguments must be masked
+
+
 class History(msgspec.Struct, frozen=True, omit_defaults=True):
     """The migrations that have run, and all that the recorded class has beside its schema."""
 
@@ -61,6 +82,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     unannotated: Schema = {}  # the fields like `count = 0`
     deleted: list[str] = []  # the paths that a `drops` has named, until they are declared again
     integers: list[str] = []  # the paths that have gone from int to Decimal in this version
+    display: Display = msgspec.field(default_factory=Display)
     is_retired: bool = False  # all nodes have had a release without this machine
 
     def steps_to(self, version: int) -> Steps | None:

@@ -33,6 +33,7 @@ def history_of(release: Release, entry: CatalogEntry) -> History | None:
         unannotated=new.unannotated,
         deleted=sorted({*old.deleted, *release.dropped} - declared_paths(new.schema)),
         integers=former_integers(release, entry),
+        display=new.display,
     )
 
 

@@ -25,6 +25,7 @@ from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.kinds import Kinds
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.repairs import repair_command
 from pyraft_fast.machines._classes.shape import Shape, shape_of
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.store_view import StoreView
@@ -68,7 +69,8 @@ class Release:
         self._former_shape = former_shape
 
         self.version = self.shape.version
-        methods = (*self.shape.methods.values(), *self.shape.timers.values())
+        hidden = (*self.shape.timers.values(), repair_command(self.shape.kind))
+        methods = (*self.shape.methods.values(), *hidden)
         self.methods = {method.name: method for method in methods}
         self.declared_tables: dict[str, StoredDict] = {
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
@@ -197,7 +199,8 @@ class Release:
     @cached_property
     def interface(self) -> int:
         """A checksum of what the catalog's history records, and `code` leaves out."""
-        return catalog.checksum([self.declared.commands, self.declared.unannotated])
+        declared = self.declared
+        return catalog.checksum([declared.commands, declared.unannotated, declared.display])
 
     def has_code(self, code: int) -> bool:
         """Whether a node that announces this `code` has the same class."""

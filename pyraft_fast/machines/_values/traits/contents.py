@@ -28,7 +28,7 @@ class TypeContents:
         infos = [info for scalar in self.scalars for info in scalar.infos]
         self.scalar_types = {type(info) for info in infos}  # such as msgspec's `IntType`
         self.has_zones = msgspec_types.DateTimeType in self.scalar_types
-        self.has_secrets = any(map(_is_secret, self.codecs))
+        self.has_secrets = any(map(is_secret, self.codecs))
 
         self.enums = {info.cls for info in infos if isinstance(info, msgspec_types.EnumType)}
         # An enum with its own `_missing_` may read another release's member as one of ours.
@@ -52,10 +52,11 @@ def holds_secret(codec: Codec) -> bool:
     """Whether a type is or contains a secret such as `SecretStr`, without looking into records."""
     records = {inner for inner in codec.walk(set()) if isinstance(inner, RecordCodec)}
     # `walk` skips the records, since we pass them as already seen.
-    return any(map(_is_secret, codec.walk({*records})))
+    return any(map(is_secret, codec.walk({*records})))
 
 
-def _is_secret(codec: Codec) -> bool:
+def is_secret(codec: Codec) -> bool:
+    """Whether a type is a secret such as `SecretStr`."""
     return isinstance(codec, Opaque) and hasattr(codec.cls, "get_secret_value")
 
 

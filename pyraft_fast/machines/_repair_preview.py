@@ -1,0 +1,103 @@
+"""Builds the reply to `RAFT.STATE machine field REPAIR plan`: the changes that a repair would make.
+
+`pyraft-fast repair` has no classes, so the node reads the keys and values for it, and masks their
+secrets. The plan is msgpack, and the reply is JSON.
+"""
+
+import json
+from typing import Any
+
+import msgspec
+
+from pyraft_fast._store.words import raw, text
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._classes.repairs import ITEMS_MAX, MISFITS, Action, RepairedField
+from pyraft_fast.machines._state_report import shown_json
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.compatibility import field_losses
+from pyraft_fast.machines._versions.lineage import Lineage
+
+
+class Plan(msgspec.Struct):
+    """A repair that has yet to be shown."""
+
+    action: Action
+    items: list[tuple[bytes, bytes]]  # each key, or for COPY its name, with its word for the write
+    source: CatalogEntry | None = None  # for COPY: the types with which the backup has the field
+    is_for_missing: bool = False  # leave out the items that exist, or have expired
+
+
+def preview_repair(lineage: Lineage, attribute: str, word: str) -> str:
+    """Return `{"stored_name", "is_dict", "items"}`. Call it in a read of the newest class.
+
+    Each item has its position `at` in the plan, its `name`, and its `key` as it is shown. It has a
+    `problem` if it would be refused. Otherwise it has its `stamp`, its value `before` and `after`
+    unless it is absent then, and `is_same` if nothing would change.
+    """
+    try:
+        plan = msgspec.msgpack.decode(raw(word), type=Plan)
+    except msgspec.DecodeError as error:
+        raise CommandError(f"this is no plan of `pyraft-fast repair`: {error}") from None
+    if len(plan.items) > ITEMS_MAX:
+        raise CommandError(f"one repair can name at most {ITEMS_MAX} items")
+    field = RepairedField(lineage.newest.machine, attribute)
+    if plan.source is not None:
+        _check_source(lineage, field, plan.source)
+
+    items = []
+    for at, (key, value) in enumerate(plan.items):
+        name = field.name_of(text(key), is_name=plan.action is Action.COPY)
+        if plan.is_for_missing and field.stored(name) is not None:
+            continue
+        try:
+            change = _change(field, plan, name, value)
+        except CommandError as error:
+            change = {"problem": str(error)}
+        if change:
+            items.append({"at": at, "name": name, "key": _shown_key(field, name), **change})
+    is_dict = field.table is not None
+    return json.dumps({"stored_name": field.stored_name, "is_dict": is_dict, "items": items})
+
+
+def _check_source(lineage: Lineage, field: RepairedField, source: CatalogEntry) -> None:
+    """Raise CommandError if the class would misread a backup's items, as euros for cents."""
+    release = lineage.newest
+    if source.version != release.version:
+        raise CommandError(
+            f"the source has version {source.version} of {lineage.name}, and the cluster has "
+            f"{release.version}: migrate it with `pyraft-fast dev --backup`, and copy from a "
+            "backup of that"
+        )
+    stored = lineage.entry.but(schema=source.schema, labels=source.labels, texts=source.texts)
+    if losses := field_losses(release, field.stored_name, stored):
+        raise CommandError(f"the source's items do not fit {field.title}: {losses[0]}")
+
+
+def _shown_key(field: RepairedField, name: str) -> str:
+    table = field.table
+    return "" if table is None else shown_json(table.key_form, table.key_of(name)).decode()
+
+
+def _change(field: RepairedField, plan: Plan, name: str, word: bytes) -> dict[str, Any]:
+    """Describe the change to one item. It is empty for an item that the plan leaves out."""
+    form, before = field.form, field.stored(name)
+    change: dict[str, Any] = {"stamp": field.stamp(name)}
+    if before is not None:
+        is_readable = form.can_fetch(before)
+        shown = shown_json(form, form.fetch(before)) if is_readable else b'"(unreadable)"'
+        change["before"] = shown.decode()
+    if plan.action is Action.DELETE:
+        if before is None:
+            raise CommandError("there is no such item")
+        return change
+
+    new = field.new_value(plan.action, name, word)
+    if before is None and new.end_ms is not None and field.ms_until(new.end_ms) <= 0:
+        if plan.is_for_missing:
+            return {}
+        raise CommandError("it has expired since")
+    try:
+        after = form.keep(new.value, None, True)
+    except MISFITS as error:
+        raise field.misfit(error) from None
+    return change | {"after": shown_json(form, new.value).decode(), "is_same": after == before}

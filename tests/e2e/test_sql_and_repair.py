@@ -1,0 +1,125 @@
+"""`sql` and `repair` on a real node: their sources, their permissions, and what others learn."""
+
+import json
+import runpy
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import redis
+from pydantic import SecretStr
+
+from pyraft_fast import Index, Machine, Node, RaftNode, write
+from tests import ROOT
+from tests.e2e.cluster import connect, free_port
+from tests.e2e.command_line import command
+from tests.support.manual import blocks
+
+
+@dataclass
+class Order:
+    code: str
+
+
+class Shop(Machine):
+    orders: dict[int, Order]
+    by_code: Index[Order] = Index("orders", "code", unique=True)
+    pins: dict[str, SecretStr]
+
+    @write
+    def add(self, id: int, code: str) -> None:
+        self.orders[id] = Order(code)
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[RaftNode]:
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path / "n1", machines=[Shop]) as made:
+        made.sync[Shop].add(1, "a")
+        made.sync[Shop].add(2, "b")
+        yield made
+
+
+def repair(node: RaftNode, *words: object) -> tuple[int, str]:
+    return command("repair", *words, "-a", node.addr, "--yes")
+
+
+def test_sql_reads_a_cluster_a_backup_and_a_folder(node: RaftNode, tmp_path: Path) -> None:
+    assert command("backup", node.addr, tmp_path / "b")[0] == 0
+    for source in node.addr, node.port, tmp_path / "b", tmp_path / "n1":
+        said = command("sql", source, "SELECT * FROM orders", "--csv")
+        assert said == (0, '"key","code"\n1,"a"\n2,"b"\n')
+    status, said = command("sql", tmp_path / "c", "SELECT 1")
+    assert status == 1 and "No such file" in said
+
+
+def test_repairs_reach_the_feed_and_the_log_without_their_secrets(
+    node: RaftNode, tmp_path: Path
+) -> None:
+    assert command("backup", node.addr, tmp_path / "b")[0] == 0
+    with connect(node.port) as client:
+        changes = iter(node.changes(Shop).of(lambda shop: shop.orders))
+        assert next(changes).is_whole
+        client.config_set("slowlog-log-slower-than", 0)
+        assert repair(node, "delete", "shop", "orders", 1, 2)[0] == 0
+        assert 1 in next(changes).gone
+        assert repair(node, "set", "shop", "orders", 3, '{"code": "b"}')[0] == 0
+        assert repair(node, "set", "shop", "pins", "ann", "hidden-pin")[0] == 0
+        status, said = repair(node, "copy", "shop", "orders", "--from", tmp_path / "b")
+        assert status == 1 and "changed 1 item\nleft out 2: " in said
+        slow = str(client.execute_command("SLOWLOG", "GET", 128))
+        assert "repair-items" in slow and "hidden-pin" not in slow
+
+    _, logged = command("log", tmp_path / "n1", "--grep", "repair", "--json")
+    listed = [json.loads(line)["command"][1:] for line in logged.splitlines()[:-1]]
+    assert listed[:3] == [
+        ["delete", "orders", "1", "2"],
+        ["set", "orders", "3", '{"code": "b"}'],
+        ["set", "pins", "ann", "(redacted)"],
+    ]
+    assert ["copy", "orders", "1", {"code": "a"}] in listed
+
+
+def test_only_an_admin_with_the_machines_key_may_repair(node: RaftNode, tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("pw")
+    login = "--user", "u", "--password-file", tmp_path / "password"
+    with connect(node.port) as client:
+
+        def allow(rules: str) -> None:
+            client.execute_command("ACL", "SETUSER", "u", "reset", "on", ">pw", *rules.split())
+
+        for rules in "~* +@all -@admin", "~* +@shop +@write", "~other +@admin", "%R~* +@admin":
+            allow(f"{rules} +@connection +raft.state")
+            with (
+                connect(node.port, username="u", password="pw") as user,
+                pytest.raises(redis.exceptions.NoPermissionError),
+            ):
+                user.execute_command("shop.repair-items", "delete", "orders", "1", "", "")
+        status, said = repair(node, "delete", "shop", "orders", 1, *login)
+        assert status == 1
+        allow(said.partition("ACL SETUSER NAME")[2])
+        assert repair(node, "delete", "shop", "orders", 1, *login)[0] == 0
+        allow("~* +@admin +@connection")
+        assert repair(node, "delete", "shop", "orders", 2, *login)[0] == 0
+
+
+def test_lost_bookings_are_copied_back_and_exported_as_the_manual_says(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    seats = runpy.run_path(str(ROOT / "examples/tutorial/seats.py"))["Seats"]
+    with Node("1", "127.0.0.1:0", folder="n1", machines=[seats]) as node:
+        node.sync[seats].book("a1", "ann")
+        node.sync[seats].book("a2", "ann")
+    assert command("restore", "n1", "-i", 1, "--dir", "new")[0] == 0
+
+    (line,) = [text for text in blocks("backup.md", "sh") if "repair copy" in text]
+    with Node("1", "127.0.0.1:0", folder="live", machines=[seats]) as node:
+        node.sync[seats].book("a2", "bob")
+        assert command(*line.replace("127.0.0.1:5010", node.addr).split()[1:], "--yes")[0] == 0
+        assert command("backup", node.addr, "today.backup")[0] == 0
+    assert command("sql", "today.backup", "--output", "today.db")[0] == 0
+    with closing(sqlite3.connect("today.db")) as exported:
+        assert dict(exported.execute("SELECT * FROM owners")) == {"a1": "ann", "a2": "bob"}
