@@ -303,8 +303,9 @@ class RaftNode(NodeContextManager):
 
     def _check_group(self, machine: type[Machine]) -> None:
         if self._is_in_later_group():
+            name = "them" if machine is Machine else machine.__name__
             raise ConfigError(
-                f"machines run only in group 0, so call {machine.__name__} through a Client, or "
+                f"machines run only in group 0, so call {name} through a Client, or "
                 "only on the nodes of that group"
             )
 
@@ -333,15 +334,23 @@ class RaftNode(NodeContextManager):
         With `lazy`, the dicts of that state are read-only mappings that decode items on access.
         With `backlog_bytes`, the node keeps up to that much of what this reader has yet to read.
 
-        To resume after a restart, call this with `since` before you start the node. After a
-        migration, you get the whole state instead. The changes of one command are consecutive. A
-        web worker without the node keeps a copy of all machines in memory for this.
+        To start from now, pass `await node.position()` as `since`. To resume after a restart, call
+        this with `since` before you start the node. After a migration, you get the whole state
+        instead. The changes of one command are consecutive. A web worker without the node keeps a
+        copy of all machines in memory for this, and the indexes of the dicts that it selects from.
         """
         if not self.engine.thread.running and self.engine.calls.remote is None:
             self._feed.keep()
         position = None if since is None else read_position(since)
         read = partial(self._read_machine, machine)
         return Changes(self.machines, machine, read, position, lazy, backlog_bytes)
+
+    def position(self) -> Future:
+        """Await this for the current `Position`, to follow only later changes with `since`.
+
+        It is a read, so it comes after every acknowledged write, and can raise Unavailable.
+        """
+        return self._read_machine(Machine, "position", self._feed.position)
 
     def until[M: Machine, T](
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None

@@ -417,17 +417,17 @@ class Store:
             del self.data[key]  # `pop` would unpack the value first
         if had_value:
             self._free_later(value)
-            self._report_expired(key)
+            self._report_expired(key, value)
         self.removed += 1
 
     def _free_later(self, value: object) -> None:
         if _keyspace.is_slow_to_free(value):
             self.background_jobs.free_later(value)
 
-    def _report_expired(self, key: Key) -> None:
+    def _report_expired(self, key: Key, value: object) -> None:
         if isinstance(self.number, int):
             self.databases.expired_keys += 1
-        self.changes.expired(key, self.number)
+        self.changes.expired(key, self.number, value)
 
     @property
     def wall_ms(self) -> int:
@@ -503,8 +503,9 @@ class Store:
         elif not self.check_ttl(key):
             # The deadline goes first: inside a handler, deleting the value also deletes that.
             del self.deadlines[key]
+            value = self.get_raw(key)
             del self.data[key]
-            self._report_expired(key)
+            self._report_expired(key, value)
 
     def find(self, key: Key) -> Any:
         """The live value of a key, or None. For reads: changes nothing."""

@@ -6,26 +6,15 @@
 Threads use a plain `for`, and `.get()` instead of `await`.
 
 Changes come from the node's *feed* (`_feed.feed`), a bounded buffer that all machines share. A
-reader keeps its place in two ways. Its `position` names a log entry and a change within it, and is
-valid on every node. Its `number` is the place in this node's buffer. A reader that is new, or whose
-next change has been dropped from the buffer, gets the whole state, and goes on from there.
+reader sees only its *topic* there: a machine, a dict, or a selection of an index. It keeps its
+place in two ways. Its `position` names a log entry and a change within it, and is valid on every
+node. Its `number` is the place in this node's topic. A reader that is new, or whose next change has
+been dropped from the buffer, gets the whole state, and goes on from there.
 
 A condition needs no feed. It is a read that waits, and runs again when the machine changes.
 
-We use the feed in these ways:
-
-    find(position)   the number of the first change after it, or None if we cannot resume there
-    get(number)      that change, or None if it is not in the buffer
-    next             the number that the next change will get
-    wait(number)     a future that ends when that change may exist; `leave` withdraws it
-    whole(machine)   a copy of the machine's state, with the number of the first change after it
-    has_ended        whether the node has stopped
-
 The thread that applies the log never waits for a reader. It may add or drop changes between any two
-of these calls.
-
-A buffered change has the item's `view`, its `name`, and its new `stored` value, or None if it is
-gone. `entry` is the log index, and `place` counts the changes in that entry.
+of our calls to the feed.
 """
 
 import asyncio
@@ -34,18 +23,19 @@ import inspect
 import time
 from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping
 from functools import partial
-from types import SimpleNamespace
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, overload
 
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast.errors import ConfigError, Unavailable
 from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._feed.dict_changes import DictChanges
-from pyraft_fast.machines._feed.feed import BufferedChange, Position, StateCopy, field_of
+from pyraft_fast.machines._feed.feed import Position, StateCopy, field_of
 from pyraft_fast.machines._feed.frozen import LazyItems, key_of
+from pyraft_fast.machines._feed.selections import Selection, part_of
+from pyraft_fast.machines._feed.topics import BufferedChange, Topic
+from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._instance import changed_key
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.fields import StoredFields
@@ -99,19 +89,28 @@ class Changes[M: Machine]:
         since: Position | None,
         is_lazy: bool = False,
         backlog_bytes: int = 0,
+        part: StoredDict | Selection | None = None,
     ) -> None:
         self._is_lazy = is_lazy  # the dicts in the whole state decode their items on access
-        self._feed = machines.feed
+        self._machines = machines
+        self._feed = feed = machines.feed
         self._kind = kind
-        self._key = changed_key(kind)  # marks this machine's changes in the shared feed
+        self._part = part  # None stands for the whole machine
+
+        def whole(machine: Machine) -> StateCopy:
+            return part.whole(machine) if isinstance(part, Selection) else feed.whole(machine, part)
+
         # `reading` makes a function that runs `whole` as a read of the machine's newest class.
         # During a rollout, that function raises TryAgain until the state has been migrated.
-        self._read_state = machines.reading(kind, self._feed.whole)
+        self._read_state = machines.reading(kind, whole)
         # The views of earlier versions, for `_needs_migration`. They have no hash, so we keep ids.
         self._earlier_views = {*map(id, machines.earlier_views(kind))}
         self._read = read
         self.position = since  # of the last change returned
-        self.number: int | None = None  # of the next change in the feed
+        self.number: int | None = None  # of the next change in the topic
+        self.topic: Topic | None = None  # that of a selection takes a read
+        if not isinstance(part, Selection):
+            self.topic = feed.topic(changed_key(kind) if part is None else part.store_name)
         if not isinstance(backlog_bytes, int) or backlog_bytes < 0:
             raise ConfigError(f"backlog_bytes is a number of bytes, not {backlog_bytes!r:.100}")
         self.backlog_bytes = backlog_bytes
@@ -119,15 +118,28 @@ class Changes[M: Machine]:
         if backlog_bytes:
             self._feed.keep_for(self)
 
-    def of[K, T](self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
-        """Follow one dict, with its types: `node.changes(Shop).of(lambda shop: shop.orders)`."""
-        # `select` is a function so that type checkers can infer the dict's types. To learn which
-        # dict it selects, we call it with a stand-in whose attributes are their own names.
-        shape = shape_of(self._kind)
-        fields: Any = SimpleNamespace(**{name: name for name in map(shape.attribute, shape.tables)})
-        with contextlib.suppress(AttributeError, KeyError, TypeError):
-            return DictChanges(self, vars(fields)[select(fields)])
-        raise ConfigError(f"`of` must select a dict of the machine: {', '.join(vars(fields))}")
+    @overload
+    def of[K, T](self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]: ...
+    @overload
+    def of[T](self, select: Callable[[M], Index[T]]) -> DictChanges[Any, T]: ...
+
+    def of(self, select: Callable[[M], object]) -> DictChanges[Any, Any]:
+        """Follow one dict, or the items that a subscript selects from an index.
+
+            node.changes(Shop).of(lambda shop: shop.orders)
+            node.changes(Shop).of(lambda shop: shop.by_customer["ann"])
+
+        Other changes cost the reader nothing. An item that leaves a selection is `gone` for it.
+        A whole selection is a read-only mapping in the index's order, which decodes items on
+        access. Taking it costs the node about as much as the query `keys()`.
+        """
+        # `select` is a function so that type checkers can infer the types.
+        machines, kind = self._machines, self._kind
+        part = part_of(self._feed, machines.find(kind), select)
+        changes = Changes(
+            machines, kind, self._read, self.position, self._is_lazy, self.backlog_bytes, part
+        )
+        return DictChanges(changes, part.attribute)
 
     # For coroutines
 
@@ -180,19 +192,27 @@ class Changes[M: Machine]:
     # so that threads and coroutines can each wait in their own way.
 
     def _next_change(self) -> Generator[Future | float, None, Change | None]:
-        """Return the next change of this machine, or None once the node has stopped."""
+        """Return the next change, or None once the node has stopped."""
         feed = self._feed
         while True:
-            # Find the reader's position in the buffer. The number stays None if it is not there.
-            if self.number is None and self.position is not None:
+            if self.topic is None and self.position and isinstance(self._part, Selection):
+                find_topic = self._machines.reading(self._kind, self._part.topic)
+                self.topic = yield from self._ask(find_topic)
+                if self.topic is None and feed.has_ended:
+                    return None
+                continue
+
+            # Find the reader's position in its topic. The number stays None if it is not there.
+            if self.number is None and self.position is not None and self.topic is not None:
                 # A position includes the cluster's id, which a starting node does not know yet.
                 if not feed.cluster() and not feed.has_ended:
                     yield RETRY_SECONDS
                     continue
-                self.number = feed.find(self.position)
+                self.number = feed.find(self.topic, self.position)
 
-            buffered = None if self.number is None else feed.get(self.number)
-            if self.number is None or (buffered is not None and self._needs_migration(buffered)):
+            topic, number = self.topic, self.number
+            buffered = None if topic is None or number is None else topic.get(number)
+            if topic is None or number is None or (buffered and self._needs_migration(buffered)):
                 whole = yield from self._whole()
                 # None means that the node could not serve the state. Retry while the node runs.
                 if whole is not None or feed.has_ended:
@@ -201,18 +221,18 @@ class Changes[M: Machine]:
 
             # The next change is in the buffer, or has not happened yet, or has been dropped.
             if buffered is not None:
-                self.number += 1
-                if buffered.view.machine_key == self._key and self._is_new(buffered):
+                self.number = number + 1
+                if self._is_new(buffered):
                     return self._change(buffered)
-            elif feed.next == self.number:
+            elif topic.next == number:
                 if feed.has_ended:
                     return None
-                waiting = feed.wait(self.number)
+                waiting = feed.wait(topic, number)
                 try:
                     yield waiting
                 finally:
                     feed.leave(waiting)
-            elif feed.get(self.number) is None:  # check again: it may just have arrived
+            elif topic.get(number) is None:  # check again: it may just have arrived
                 self.number = None  # it was dropped, so look up the position again
 
     def _needs_migration(self, buffered: BufferedChange) -> bool:
@@ -246,9 +266,9 @@ class Changes[M: Machine]:
             stored is None,
         )
 
-    def _whole(self) -> Generator[Future | float, None, Change | None]:
-        """Fetch the whole state, or return None if the node cannot serve it now."""
-        read = self._read("changes", self._read_state)
+    def _ask(self, function: Callable[[], Any]) -> Generator[Future | float, None, Any]:
+        """Run a read and return its result, or None if the node cannot serve it now."""
+        read = self._read("changes", function)
         try:
             yield read
         finally:
@@ -257,19 +277,23 @@ class Changes[M: Machine]:
             if not self._feed.has_ended:
                 yield RETRY_SECONDS
             return None
+        return read.get(0)  # it is done, so this returns or raises at once
 
-        # The read is done, so `get(0)` returns or raises at once. The copy is usually still
-        # encoded, and another thread decodes it, since that may take long. But if the machine's
-        # version is not stored yet, the read may have migrated the state for its own use. It has
-        # then put the decoded result into `values`.
-        whole: StateCopy = read.get(0)
+    def _whole(self) -> Generator[Future | float, None, Change | None]:
+        """Fetch the whole state, or return None if the node cannot serve it now."""
+        whole: StateCopy | None = yield from self._ask(self._read_state)
+        if whole is None:
+            return None
+
+        # The copy is usually still encoded, and another thread decodes it, since that may take
+        # long. Otherwise the read has put the result into `values`.
         state = whole.values
         if state is None:
             making = in_thread(partial(state_of, whole, self._is_lazy), "pyraft-state")
             yield making
             state = making.get(0)
 
-        self.number = whole.next
+        self.topic, self.number = whole.topic, whole.next
 
         # The state includes all of `whole.entry`. Places start at 1, so this position lies just
         # before the first change of the next entry.
@@ -297,7 +321,9 @@ def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
     for frozen in whole.parts:
         view = frozen.view
         if isinstance(view, StoredDict):
-            items = LazyItems(view, frozen) if is_lazy else frozen.decode(view.form)
+            items = (
+                LazyItems(view, frozen.by_key(), frozen) if is_lazy else frozen.decode(view.form)
+            )
             # All items of a table belong to one field, so the item's name can be "".
             state[field_of(view, "")] = items
         elif isinstance(view, StoredFields):

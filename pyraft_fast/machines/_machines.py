@@ -219,10 +219,10 @@ class Machines:
         lineage, views = owner
         return views.get(lineage.active)
 
-    def _expired(self, view: StoreView, name: str) -> None:
+    def _expired(self, view: StoreView, name: str, stored: object) -> None:
         """Report an expiry through the class in charge, since the key has that class's meaning."""
         in_charge = self._find_view(view.store_name)
-        (view if in_charge is None else in_charge).expired(name)
+        (view if in_charge is None else in_charge).expired(name, stored)
 
     def earlier_views(self, kind: type[Machine]) -> list[StoreView]:
         """The views through which the earlier versions of a class see their stores."""

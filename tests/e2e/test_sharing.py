@@ -11,6 +11,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from pathlib import Path
 from subprocess import PIPE
 from types import ModuleType
@@ -85,6 +86,22 @@ class TestRelayClient:
         shop.expire("cup", 0.01)
         assert is_gone.get()
 
+    def test_a_selection_is_followed_from_now(self, relayed: Node) -> None:
+        shop = relayed.sync[Shop]
+        shop.put("hat", Item(701))
+        now = relayed.position().get(WAIT_SECONDS)
+        shop.put("cap", Item(701))
+        shop.put("hat", Item(702))
+        shop.expire("cap", 0.01)
+        later = relayed.changes(Shop, now).of(lambda shop: shop.by_price[701])
+        assert [(change.items, change.gone) for change in islice(later, 3)] == [
+            ({"cap": Item(701)}, ()),
+            ({}, ("hat",)),
+            ({}, ("cap",)),
+        ]
+        whole = next(relayed.changes(Shop).of(lambda shop: shop.by_price[702]))
+        assert (whole.is_whole, whole.items) == (True, {"hat": Item(702)})
+
     def test_a_wait_that_was_given_up_takes_no_job(self, relayed: Node) -> None:
         cancelled, paused = relayed[Shop].take(), relayed[Shop].take()
         eventually(lambda: blocked(relayed) == 2)
@@ -109,6 +126,27 @@ def fill(node: Node) -> str:
     for answer in [node[Shop].put(f"\N{EURO SIGN}{at}", Item(at)) for at in range(2500)]:
         answer.get(WAIT_SECONDS)
     return str(next(changes).position)
+
+
+def move(node: Node) -> str:
+    """Let an item leave a selection, and return a position before that."""
+    node.wait_ready()
+    node.sync[Shop].put("pen", Item(1))
+    position = node.position().get(WAIT_SECONDS)
+    node.sync[Shop].put("pen", Item(2))
+    return str(position)
+
+
+@pytest.mark.long
+def test_a_new_relay_client_sees_an_item_leave_and_goes_on_after_a_takeover(server: Server) -> None:
+    owner = server.worker()
+    position = owner.run(move)
+    node = server.node()
+    changes = node.changes(Shop, position).of(lambda shop: shop.by_price[1])
+    assert next(changes).gone == ("pen",)
+    owner.kill()
+    node.retrying(WAIT_SECONDS).sync[Shop].put("ink", Item(1))
+    assert next(filter(None, (change.items for change in changes))) == {"ink": Item(1)}
 
 
 @pytest.mark.long

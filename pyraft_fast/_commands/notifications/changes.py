@@ -42,7 +42,8 @@ class KeyObservers:
         self.events = KeyspaceEvents(channels)
         self.tracking = cast(ClientCaches, None)  # `attach_node` sets it before the node serves
         self.on_switch: Callable[[], None] = lambda: None
-        self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
+        # By name of the store. They get the key, and the value that it had.
+        self.on_expired: dict[str, Callable[[Key, object], None]] = {}
         self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
         # While a run of entries is applied: the calls to make at its end, each once.
         self.deferred: dict[Callable[[], None], None] | None = None
@@ -142,12 +143,12 @@ class KeyObservers:
             function = self.events.with_misses(spec, function)
         return self.with_uses(spec, function)
 
-    def expired(self, key: Key, database: int | str) -> None:
+    def expired(self, key: Key, database: int | str, value: object) -> None:
         """Report that a key has expired."""
         if isinstance(database, str):
             callback = self.on_expired.get(database)
             if callback is not None:
-                callback(key)
+                callback(key, value)
             return
         if self.hides_expiry is not None and self.hides_expiry(key):
             return

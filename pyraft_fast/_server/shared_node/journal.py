@@ -30,6 +30,7 @@ from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
+from pyraft_fast.machines._feed.topics import BufferedChange
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._versions import catalog
@@ -57,6 +58,14 @@ def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
         if not piece:
             return
         yield piece
+
+
+def _history_rows(history: list[BufferedChange]) -> Iterator[list[object]]:
+    """One row for each change. An item's previous value comes first, in a row without a store."""
+    for change in history:
+        if change.before is not ...:
+            yield [change.entry, change.place, None, change.name, change.before]
+        yield [change.entry, change.place, change.view.store_name, change.name, change.stored]
 
 
 class Journal:
@@ -129,8 +138,8 @@ class Journal:
 
         feed = self._machines.feed
         feed.attach(self)
-        # `history` has every change after the position `missing`. A position is a log index
-        # (`one.entry` below), and the place of a change within that log entry (`one.place`).
+        # `history` has every change after the position `missing`. A position is a log index,
+        # and the place of a change within that log entry.
         missing, history = feed.history()
 
         # Flush before copying, so that no change that is in the copy is also sent after it.
@@ -162,10 +171,7 @@ class Journal:
                 items = zip(names, values, strict=True)
                 for piece in _pieces([name, ends.get(name), value] for name, value in items):
                     yield frame("items", title, piece)
-            rows = (
-                [one.entry, one.place, one.view.store_name, one.name, one.stored] for one in history
-            )
-            for piece in _pieces(rows):
+            for piece in _pieces(_history_rows(history)):
                 yield frame("history", piece)
             yield loaded
 

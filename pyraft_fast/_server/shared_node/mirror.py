@@ -16,7 +16,7 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._store.agreement import read_agreement
 from pyraft_fast._store.copies import handed_out
 from pyraft_fast._store.store import Store
-from pyraft_fast.machines._feed.feed import BufferedChange
+from pyraft_fast.machines._feed.topics import BufferedChange
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.store_view import StoreView
 
@@ -81,8 +81,11 @@ class Mirror:
                 parts.update({part.store_name: part for part in own})
 
         rows, self._history = self._history, []
+        before = {(entry, place): stored for entry, place, title, _, stored in rows if not title}
         history = [
-            BufferedChange(entry, place, parts[title], name, stored)
+            BufferedChange(
+                entry, place, parts[title], name, stored, before.get((entry, place), ...)
+            )
             for entry, place, title, name, stored in rows
             if title in parts
         ]

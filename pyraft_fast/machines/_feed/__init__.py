@@ -5,8 +5,11 @@ run in the program's threads and may be slow, while the serving thread must neve
 that thread only keeps references to stored values, which are immutable, and readers decode them.
 
     feed            the node's buffer of recent changes
+    topics          the changes that concern one kind of reader
+    routing         finds the selections of an index that a change concerns
     frozen          a copy of the whole state, for a reader that starts or has fallen behind
-    dict_changes    narrows a reader to one dict, with its types
+    selections      the dict, or the part of one, that a reader follows with `of`
+    dict_changes    the changes that such a reader gets, with their types
 
 The reader itself is `machines._changes.Changes`. It never misses a change in silence: after a gap
 it gets the whole state again.

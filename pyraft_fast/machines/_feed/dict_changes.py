@@ -1,7 +1,7 @@
-"""The changes of one dict of a machine, with the types of its keys and values.
+"""The changes of one dict or of a selection from it, with the types of its keys and values.
 
-A machine's feed mixes all fields, so its keys and values are untyped. This is the filter behind
-`node.changes(Shop).of(lambda shop: shop.orders)`.
+A machine's changes mix all fields, so their keys and values are untyped. This is what
+`node.changes(Shop).of(lambda shop: shop.orders)` returns.
 """
 
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ from pyraft_fast.machines._feed.feed import Position
 
 @dataclass(frozen=True)
 class DictChange[K, V]:
-    """Items that were set, and keys that are gone. With `is_whole`, `items` is the whole dict."""
+    """Items that were set, and keys that are gone. With `is_whole`, `items` has all items."""
 
     items: Mapping[K, V]
     gone: tuple[K, ...]
@@ -23,7 +23,7 @@ class DictChange[K, V]:
 
 
 class DictChanges[K, V]:
-    """The feed of one dict. Use `async for` in a coroutine, and `for` in a thread."""
+    """The feed of a dict or a selection. Use `async for` in a coroutine, and `for` in a thread."""
 
     def __init__(self, changes: Any, field: str) -> None:
         self._changes = changes
@@ -33,22 +33,17 @@ class DictChanges[K, V]:
         return self
 
     async def __anext__(self) -> DictChange[K, V]:
-        while (found := self._convert(await anext(self._changes))) is None:
-            continue
-        return found
+        return self._convert(await anext(self._changes))
 
     def __iter__(self) -> DictChanges[K, V]:
         return self
 
     def __next__(self) -> DictChange[K, V]:
-        return next(filter(None, map(self._convert, self._changes)))
+        return self._convert(next(self._changes))
 
-    def _convert(self, change: Any) -> DictChange[K, V] | None:
-        """Translate a `Change` of the machine, or return None if it concerns another field."""
+    def _convert(self, change: Any) -> DictChange[K, V]:
         if change.field is None:  # the whole state
             return DictChange(change.value[self._field], (), True, change.position)
-        if change.field != self._field:
-            return None
         if change.is_gone:
             return DictChange({}, (change.key,), False, change.position)
         return DictChange({change.key: change.value}, (), False, change.position)

@@ -1,9 +1,10 @@
 """A node's bounded buffer of recent changes to its machines.
 
-Changes are numbered as they are applied, and the oldest are dropped to make room. Readers fetch
-them at their own pace, so the thread that applies the log never waits for a reader. A reader whose
-next change was dropped gets the whole state instead. Readers that must miss nothing ask for a
-backlog: the changes that they have yet to read are then kept, up to the size that they name.
+Each change is added to the *topics* that it concerns: its machine, its dict, and its selections
+of those indexes that anybody has followed. The oldest changes are dropped to make room. Readers
+fetch from their topics at their own pace, so the thread that applies the log never waits for one. A
+reader whose next change was dropped gets the whole state instead. Readers that must miss nothing
+ask for a backlog: the changes that they have yet to read are then kept, up to the size they name.
 
 All nodes apply the same entries, so they see the same changes in the same order. A `Position` names
 a log entry and a change within it, and is valid on every node.
@@ -11,7 +12,8 @@ a log entry and a change within it, and is valid on every node.
 Nothing is buffered until the first reader arrives.
 """
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary, ref
 
@@ -21,6 +23,9 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._feed.frozen import FrozenItems
+from pyraft_fast.machines._feed.routing import Router
+from pyraft_fast.machines._feed.topics import NEVER, BufferedChange, Place, Topic
+from pyraft_fast.machines._indexes.entries import Layout
 from pyraft_fast.machines._state.fields import StoredFields
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
@@ -51,28 +56,19 @@ def read_position(position: Position | str) -> Position:
         ) from None
 
 
-class BufferedChange(NamedTuple):
-    """One buffered change. `stored` is None if the item was removed."""
-
-    entry: int
-    place: int
-    view: StoreView
-    name: str
-    stored: Any
-
-
 class StateCopy:
-    """A machine's state after one log entry, and the number of the next change.
+    """A reader's part of the state after one log entry, and the next change of its topic.
 
-    `parts` holds the state as stored. If the stores do not have the class's version yet, `values`
-    holds the decoded values by field instead; see `Feed.whole`.
+    `parts` holds the state as stored. For a selection, or if the stores do not have the class's
+    version yet, `values` holds the values by field instead; see `Feed.whole`.
     """
 
-    __slots__ = ("entry", "next", "parts", "values")
+    __slots__ = ("entry", "next", "parts", "topic", "values")
 
-    def __init__(self, entry: int, next: int) -> None:
+    def __init__(self, entry: int, topic: Topic) -> None:
         self.entry = entry
-        self.next = next
+        self.topic = topic
+        self.next = topic.next
         self.parts: list[FrozenItems] = []
         self.values: dict[str, Any] | None = None
 
@@ -92,19 +88,17 @@ class FeedReader(Protocol):
     """A reader that has asked for a backlog."""
 
     backlog_bytes: int
+    topic: Topic | None
     number: int | None  # of its next change; None while it waits for the whole state
 
 
-NEVER: Final = (-1, 0)  # a position before all changes
 CHANGE_BYTES: Final = 256  # a change's size besides its value; only backlogs count it
+# What a change takes in each selection. An item with a long indexed list is in many.
+SELECTION_BYTES: Final = 512
 
 
 class Feed:
-    """One node's changes. Only the thread that applies the log adds to it.
-
-    Readers take no lock. They address a change by its *number*, which counts this feed's changes
-    and, unlike a `Position`, means nothing on another node.
-    """
+    """One node's changes. Only the thread that applies the log adds to it."""
 
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction  # reports changes once there is a reader
@@ -114,38 +108,42 @@ class Feed:
         self.listener: FeedListener | None = None
         self.has_ended = False  # the node has stopped
 
-        self.next = 0  # number of the next change
-        self._first = 0  # number of the oldest buffered change
-        self._buffer: dict[int, BufferedChange] = {}
+        # Each change with its topics: that of its machine, that of its store, and any selections.
+        self._buffer: deque[tuple[BufferedChange, list[Topic]]] = deque()
         self._bytes = 0
-        self._newest_missing = NEVER  # entry and place of the newest change that may be missing
+        self._start: Place = NEVER  # the changes up to here were never buffered
+        self._newest_missing: Place = NEVER  # the same, or the newest change that was dropped
         self._entry = self._place = 0  # position of the newest change
 
-        self._waiting: dict[Future, None] = {}
+        self._topics: dict[Any, Topic] = {}  # by a machine's `changed_key`, or a store's name
+        # By the store's name, and then by the index's fields and the length of the subscripts.
+        self._routers: dict[str, dict[tuple[tuple[str, ...], int], Router]] = {}
+        self._waiting: dict[Future, Topic] = {}
+        self._to_wake: set[Topic] = set()
         self._readers: set[ref[FeedReader]] = set()
         # Copies that readers still use, of stores that have not changed since; by store name.
         self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
 
     # From the log
 
-    def changed(self, view: StoreView) -> None:
-        """Record the items that a command changed."""
+    def changed(self, view: StoreView, before: dict[str, Any] | None) -> None:
+        """Record the items that a command changed. `before` has their previous values, if known."""
         for name, stored in view.changes.items():
             # VERSION is our own hidden field. In a dict, it is a key like any other.
             if name != VERSION or isinstance(view, StoredDict):
-                self._add(view, name, stored)
+                self._add(view, name, stored, ... if before is None else before.get(name))
         if self.listener is not None:
             self.listener.changed(view)
         self._wake()
 
-    def expired(self, view: StoreView, name: str) -> None:
+    def expired(self, view: StoreView, name: str, before: Any) -> None:
         """Record that an item expired."""
-        self._add(view, name, None)
+        self._add(view, name, None, before)
         if self.listener is not None:
             self.listener.expired(view, name)
         self._wake()
 
-    def _add(self, view: StoreView, name: str, stored: Any) -> None:
+    def _add(self, view: StoreView, name: str, stored: Any, before: Any) -> None:
         """Buffer one change, and drop the oldest ones if the buffer is full."""
         if self._frozen:
             self._frozen.pop(view.store_name, None)
@@ -155,45 +153,69 @@ class Feed:
         if entry != self._entry:
             self._entry, self._place = entry, 0
         self._place += 1
-        self._buffer[self.next] = BufferedChange(entry, self._place, view, name, stored)
-        self._bytes += _size(stored)
-        self.next += 1
+        self._append(BufferedChange(entry, self._place, view, name, stored, before))
 
         while len(self._buffer) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
             if self._readers and self._is_oldest_needed():
                 break
-            oldest = self._buffer[self._first]
-            # Mark the gap before making it, since a reader may call `find` at any moment.
-            self._newest_missing = oldest.entry, oldest.place
-            del self._buffer[self._first]
-            self._first += 1
-            self._bytes -= _size(oldest.stored)
+            oldest, topics = self._buffer.popleft()
+            self._newest_missing = place = oldest.entry, oldest.place
+            self._bytes -= _size(oldest, topics)
+            for topic in topics:
+                topic.drop(place)
+
+    def _append(self, change: BufferedChange) -> None:
+        view = change.view
+        topics = [self.topic(view.machine_key), self.topic(view.store_name)]
+        for topic in topics:
+            topic.add(change)
+        if view.store_name in self._routers:
+            for router in self._routers[view.store_name].values():
+                topics += router.route(change, self._newest_missing)
+        self._buffer.append((change, topics))
+        self._bytes += _size(change, topics)
+        if self._waiting:
+            self._note_waiting(topics)
 
     def _is_oldest_needed(self) -> bool:
         """Whether a reader has yet to read the oldest change, and has room in its backlog."""
         size = self._bytes + CHANGE_BYTES * len(self._buffer)
+        _, topics = self._buffer[0]
         for weak in list(self._readers):  # other threads add to it
             reader = weak()
+            if reader is None or size > reader.backlog_bytes:
+                continue
+            topic, number = reader.topic, reader.number
             # A reader that still waits for the whole state has no number, and may need any change.
-            if reader and (reader.number or 0) <= self._first and size <= reader.backlog_bytes:
+            if topic is None or (topic in topics and (number or 0) <= topic.first):
                 return True
         return False
 
+    def _note_waiting(self, topics: Iterable[Topic]) -> None:
+        for topic in topics:
+            if topic.waiting:
+                self._to_wake.add(topic)
+
     def _wake(self) -> None:
-        """Wake the readers once the entries at hand are applied.
+        """Wake the readers of the changed topics once the entries at hand are applied.
 
         A reader that woke at a command's first change would take the GIL from the command, and go
         back to sleep before its second.
         """
-        # If no reader waits, there is nothing to put off.
+        if not self._to_wake:
+            return
         deferred = self._store.changes.deferred
-        if deferred is not None and self._waiting:
-            deferred[self._wake_now] = None
-        else:
+        if deferred is None:
             self._wake_now()
+        else:
+            deferred[self._wake_now] = None
 
     def _wake_now(self) -> None:
-        for waiting in list(self._waiting):
+        while self._to_wake:
+            self._end_waits(self._to_wake.pop().waiting)
+
+    def _end_waits(self, futures: Iterable[Future]) -> None:
+        for waiting in list(futures):  # other threads change them
             self.leave(waiting)
             waiting.set(None)
 
@@ -204,42 +226,47 @@ class Feed:
 
         A snapshot or a migration, for example, changes the data without reporting each item.
         """
-        self._buffer.clear()
-        self._frozen.clear()
-        self._bytes = 0
-        self.next += 1  # skip a number, so that every reader finds a gap
-        self._first = self.next
         # Place 0 of the next entry comes after all changes so far, so nobody can resume from those.
-        self._newest_missing = self._store.version + 1, 0
+        self._start_over((self._store.version + 1, 0), [])
 
-        self.has_ended = False  # a node also calls this when it starts, perhaps after a stop
-        if self.listener is not None:
-            self.listener.replaced()
-        self._wake()
-
-    def history(self) -> tuple[tuple[int, int], list[BufferedChange]]:
+    def history(self) -> tuple[Place, list[BufferedChange]]:
         """Return the position of the newest change that may be missing, and all changes after it.
 
         This starts the buffering, so call it between two log entries.
         """
         self._start_buffering()
-        return self._newest_missing, list(self._buffer.values())
+        return self._newest_missing, [change for change, _ in self._buffer]
 
-    def restore(self, missing: tuple[int, int], changes: list[BufferedChange]) -> None:
+    def restore(self, missing: Place, changes: list[BufferedChange]) -> None:
         """Continue from the `history` of another process's feed."""
         self.keep()
-        self.replaced()
-        for change in changes:
-            self._buffer[self.next] = change
-            self._bytes += _size(change.stored)
-            self.next += 1
         self._entry, self._place = changes[-1][:2] if changes else (0, 0)
-        self._newest_missing = missing
+        self._start_over(missing, changes)
+
+    def _start_over(self, missing: Place, changes: list[BufferedChange]) -> None:
+        """Replace the buffer by these changes, which follow `missing`."""
+        self._start = self._newest_missing = missing
+        self._buffer.clear()
+        self._frozen.clear()
+        self._bytes = 0
+        for topic in list(self._topics.values()):  # readers add to it
+            topic.restart(missing)
+        for routers in self._routers.values():
+            for router in routers.values():
+                router.restart(missing)
+        for change in changes:
+            self._append(change)
+
+        self.has_ended = False  # a node also calls this when it starts, perhaps after a stop
+        if self.listener is not None:
+            self.listener.replaced()
+        self._to_wake.update(list(self._waiting.values()))
+        self._wake()
 
     def end(self) -> None:
         """The node has stopped. Readers get the remaining changes and then finish."""
         self.has_ended = True
-        self._wake_now()  # the serving thread may hang in a command
+        self._end_waits(self._waiting)  # the serving thread may hang in a command
 
     def attach(self, listener: FeedListener) -> None:
         self.listener = listener
@@ -256,15 +283,46 @@ class Feed:
         # A follower then asks to hear of each commit at once, so that readers do not lag.
         self._store.changes.has_feed = True
 
-    def whole(self, machine: Machine) -> StateCopy:
-        """Capture a machine's current state. Run this as a read, through `Machines.reading`.
+    # In reads
+
+    def position(self) -> Position:
+        """The position after all changes so far, from which a reader can start."""
+        self._start_buffering()
+        return Position(self.cluster(), self._store.version + 1, 0)
+
+    def topic_of_selection(
+        self, table: StoredDict, layout: Layout, subscript: tuple[Any, ...]
+    ) -> Topic:
+        """The topic of the items that a subscript selects from an index."""
+        routers = self._routers.setdefault(table.store_name, {})
+        router = routers.get((layout.fields, len(subscript)))
+        if router is None:
+            router = routers[layout.fields, len(subscript)] = Router(table, layout, len(subscript))
+            # The first reader may resume from an earlier position.
+            for change, topics in self._buffer:
+                if change.view.store_name == table.store_name:
+                    added = router.route(change, self._newest_missing)
+                    topics += added
+                    self._bytes += SELECTION_BYTES * len(added)
+        return router.topic(subscript, self._newest_missing)
+
+    def empty_copy(self, topic: Topic) -> StateCopy:
+        """Begin a copy of the current state, for a reader that goes on with this topic."""
+        self._start_buffering()
+        return StateCopy(self._store.version, topic)
+
+    def whole(self, machine: Machine, table: StoredDict | None = None) -> StateCopy:
+        """Capture a machine's current state, or one of its tables. Use `Machines.reading`.
 
         It takes about 40 ms for a million items. Readers share the copy until an item changes.
         """
-        self._start_buffering()
-        whole = StateCopy(self._store.version, self.next)
         fields = machine._fields
-        tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
+        if table is None:
+            whole = self.empty_copy(self.topic(fields.machine_key))
+            tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
+        else:
+            whole = self.empty_copy(self.topic(table.store_name))
+            tables = [table]
         if VERSION in fields.changes:
             # The catalog has no version for this machine yet, so this read has set VERSION itself.
             # At the level of old logs, it may also have run the class's `migrate`. A read's changes
@@ -276,7 +334,9 @@ class Feed:
             whole.values = {name: getattr(machine, name) for name in attributes}
             whole.values.update((field_of(view, ""), view.copy()) for view in tables)
         else:
-            whole.parts = [self._freeze(view) for view in (fields, *tables)]
+            whole.parts = [self._freeze(view) for view in tables]
+            if table is None:
+                whole.parts.insert(0, self._freeze(fields))
         return whole
 
     def _start_buffering(self) -> None:
@@ -298,48 +358,44 @@ class Feed:
         """Keep a reader's backlog for as long as the reader exists."""
         self._readers.add(ref(reader, self._readers.discard))
 
-    def find(self, since: Position) -> int | None:
-        """The number of the first change after `since`, or None if a reader cannot resume there.
+    def topic(self, key: Any) -> Topic:
+        """The topic of a machine, by its `changed_key`, or that of a store, by its name."""
+        return self._topics.get(key) or self._topics.setdefault(key, Topic())
+
+    def find(self, topic: Topic, since: Position) -> int | None:
+        """The number of a topic's first change after `since`, or None if a reader cannot resume.
 
         It cannot if later changes were dropped or never buffered, or if the position comes from
         another cluster.
         """
-        at = since.entry, since.place
         if self._transaction.feed is None or since.cluster != self.cluster():
             return None
+        place = since.entry, since.place
+        number = topic.find(place)
+        return None if place < self._start else number
 
-        # A binary search by hand, because the oldest changes may vanish while it runs.
-        low, high = self._first, self.next
-        while low < high:
-            middle = (low + high) // 2
-            change = self._buffer.get(middle)
-            if change is None or (change.entry, change.place) <= at:
-                low = middle + 1
-            else:
-                high = middle
-        # We check this last, since more changes may just have been dropped.
-        return None if at < self._newest_missing else low
-
-    def get(self, number: int) -> BufferedChange | None:
-        """The change with this number, if it is buffered."""
-        return self._buffer.get(number)
-
-    def wait(self, number: int) -> Future:
+    def wait(self, topic: Topic, number: int) -> Future:
         """A future that completes when this change may exist. Cancel it with `leave`."""
         waiting = self.make_future(("changes", number))
-        self._waiting[waiting] = None
-        if self.next != number or self.has_ended:  # it happened before we were registered
-            self.leave(waiting)
-            waiting.set(None)
+        topic.waiting[waiting] = None
+        self._waiting[waiting] = topic
+        if topic.next != number or self.has_ended:  # it happened before we were registered
+            self._end_waits([waiting])
         return waiting
 
     def leave(self, waiting: Future) -> None:
         """Stop waiting."""
-        self._waiting.pop(waiting, None)
+        topic = self._waiting.pop(waiting, None)
+        if topic is not None:
+            topic.waiting.pop(waiting, None)
 
 
-def _size(stored: Any) -> int:
-    return len(stored) if isinstance(stored, (str, bytes)) else 0
+def _size(change: BufferedChange, topics: list[Topic]) -> int:
+    size = SELECTION_BYTES * (len(topics) - 2)
+    for stored in change.stored, change.before:
+        if isinstance(stored, (str, bytes)):
+            size += len(stored)
+    return size
 
 
 def field_of(view: StoreView, name: str) -> str:

@@ -64,11 +64,14 @@ class FrozenItems:
 
 
 class LazyItems(Mapping[Any, Any]):
-    """A read-only view of frozen items. Every access decodes a fresh copy of the value."""
+    """A read-only view of stored values. Every access decodes a fresh copy of the value."""
 
-    def __init__(self, view: StoredDict, frozen: FrozenItems) -> None:
+    def __init__(
+        self, view: StoredDict, stored: Mapping[Any, Any], frozen: FrozenItems | None = None
+    ) -> None:
         self._frozen = frozen  # the feed shares the copy only while somebody refers to it
-        self._stored = frozen.by_key()
+        self._stored = stored
+        self._store_name = view.store_name
         self._fetch = view.form.fetch
 
     def __getitem__(self, key: Any) -> Any:
@@ -84,7 +87,7 @@ class LazyItems(Mapping[Any, Any]):
         return len(self._stored)
 
     def __repr__(self) -> str:
-        return f"<{len(self)} items of {self._frozen.view.store_name}>"
+        return f"<{len(self)} items of {self._store_name}>"
 
 
 def key_of(view: StoreView, name: str) -> Any:

@@ -15,5 +15,5 @@ cdef class FieldReader:
     cdef readonly list property_errors
 
     cdef bytes indexed_bytes(self, stored)
-    cdef read(self, stored)
+    cpdef read(self, stored)
     cdef _decode(self, stored, bint is_whole)

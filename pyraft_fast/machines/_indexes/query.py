@@ -292,6 +292,12 @@ class Query:
             entries = self._entries(reverse, limit)
         return [name_in(entry) for entry in entries]
 
+    def committed_names(self) -> list[str]:
+        """The names of all committed items in the range, even of those that have expired."""
+        source = self._index.sorted
+        entries = take(source, self._first, self._end, False, sys.maxsize, self._sequences)
+        return [name_in(entry) for entry in entries]
+
     def values(self, reverse: bool, limit: int | None, offset: int) -> list[Any]:
         """Like `names`, but return the items' values."""
         return [self.fetch(name) for name in self.names(reverse, limit, offset)]

@@ -14,12 +14,14 @@ cdef class EncodedStore(WriteSet):
     cdef tuple _as_tuple
     cdef public object conversion, first_defaults
     cdef public bint may_drop
+    cdef dict _before
 
     cpdef enter(self)
     cpdef ValueType form_of(self, str name)
     @cython.locals(overlay=Overlay)
     cdef stored_value(self, str name)
     cpdef committed_value(self, str name)
+    cdef _as_committed(self, str name, stored)
     cpdef bint has_deadlines(self) except -1
     cpdef stored_deadline(self, str name)
     @cython.locals(changes=dict, deadlines=dict)
@@ -28,6 +30,7 @@ cdef class EncodedStore(WriteSet):
     cpdef store_directly(self, store)
     @cython.locals(data=object, stored_deadlines=object)
     cdef _write(self, store)
+    cdef _note_before(self, names)
     cdef _report(self)
     cdef _update_views(self, names)
     cpdef touched(self, names)

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable
 from itertools import filterfalse
 from typing import Any, Final
 
+from pyraft_fast._native._entry import Packed, unpacked
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast._store.results import StoreChange, store_change
 from pyraft_fast._store.store import Store
@@ -41,6 +42,7 @@ class EncodedStore(WriteSet):
         # Whether writes delete the fields in the class's `drops`. They wait until all nodes have
         # those `drops`, since a release on only some nodes may still be rolled back.
         self.may_drop = True
+        self._before: dict[str, Any] | None = None  # see `_note_before`
 
     def enter(self) -> None:
         """Join the running command's transaction. Raises RuntimeError if no command runs."""
@@ -87,7 +89,9 @@ class EncodedStore(WriteSet):
 
     def committed_value(self, name: str) -> Any:
         """Return an item's value for indexes: without changes in flight, and even if expired."""
-        stored = get_untracked(self.data, name)
+        return self._as_committed(name, get_untracked(self.data, name))
+
+    def _as_committed(self, name: str, stored: Any) -> Any:
         if self.conversion is None or stored is None:
             return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
         try:
@@ -161,6 +165,7 @@ class EncodedStore(WriteSet):
             self.removed.update(self.data)
             self.changes.update(dict.fromkeys(filterfalse(new_items.__contains__, self.data)))
         if flushes:
+            self._note_before(self.data)
             # With True, `flush` frees the items in the background.
             transaction.databases.change(
                 self.store_name, "machines", lambda store: store.flush(True)
@@ -188,6 +193,7 @@ class EncodedStore(WriteSet):
 
     def _write(self, store: Store) -> None:
         """Change the store. Replaced items lose their expiry; items changed in place keep it."""
+        self._note_before(self.changes)
         data = self.data
         stored_deadlines = self.stored_deadlines
         for name, stored in self.changes.items():
@@ -211,8 +217,14 @@ class EncodedStore(WriteSet):
 
     # Reporting
 
+    def _note_before(self, names: Any) -> None:
+        """Keep the values that a change replaces, so that the feed sees items leave a selection."""
+        if self.transaction.feed is not None and self.derived_views and self._before is None:
+            self._before = {name: self.committed_value(name) for name in names}
+
     def _report(self) -> None:
         """Tell the derived views, the change feed and blocked callers about the changes."""
+        before, self._before = self._before, None
         self._update_views(self.changes)
         # The feed's readers need the items' types, which a bare `EncodedStore` does not know.
         has_types = type(self) is not EncodedStore
@@ -220,9 +232,9 @@ class EncodedStore(WriteSet):
             journal = self.store.journal
             if journal.is_open:
                 changes = dict(self.changes), dict(self.deadlines), set(self.removed)
-                journal.on_commit(self.report_again, *changes)
+                journal.on_commit(self.report_again, *changes, before)
             else:
-                self.transaction.feed.changed(self)
+                self.transaction.feed.changed(self, before)
         self.touched(self.changes)
 
     def _update_views(self, names: Any) -> None:
@@ -232,14 +244,14 @@ class EncodedStore(WriteSet):
             if journal.is_open:
                 journal.on_undo(derived.update, list(names))
 
-    def report_again(self, changes: Any, deadlines: Any, removed: Any) -> None:
+    def report_again(self, changes: Any, deadlines: Any, removed: Any, before: Any) -> None:
         """Show the feed the changes of a write, now that the handler which called it has ended."""
         self.changes.update(changes)
         self.deadlines.update(deadlines)
         self.removed.update(removed)
         try:
             feed: Any = self.transaction.feed
-            feed.changed(self)
+            feed.changed(self, before)
         finally:
             self.forget()
 
@@ -252,9 +264,12 @@ class EncodedStore(WriteSet):
             tracker.listeners.touch(self.machine_key)
             tracker.listeners.touch((self.store_name, name))
 
-    def expired(self, name: str) -> None:
+    def expired(self, name: str, stored: Any) -> None:
         """Report an expired item to the derived views, the change feed and blocked callers."""
         self._update_views((name,))
         if self.transaction.feed is not None:
-            self.store.journal.on_commit(self.transaction.feed.expired, self, name)
+            if type(stored) is Packed:
+                stored = unpacked(stored)[1]
+            before = self._as_committed(name, stored) if self.derived_views else ...
+            self.store.journal.on_commit(self.transaction.feed.expired, self, name, before)
         self.touched((name,))

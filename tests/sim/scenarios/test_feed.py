@@ -1,6 +1,7 @@
 """The change feed of a node in a cluster."""
 
 from pyraft_fast import Machine, write
+from pyraft_fast.machines._instance import changed_key
 from tests.sim.cluster import Cluster
 
 
@@ -18,8 +19,9 @@ def test_readers_wake_once_a_command_is_complete() -> None:
         node = cluster.follower()
         feed = node.host.machines.feed
         feed.keep()
-        first, seen = feed.next, []
-        feed.wait(first).add_done_callback(lambda _: seen.append(feed.next - first))
+        topic, seen = feed.topic(changed_key(Ledger)), []
+        first = topic.next
+        feed.wait(topic, first).add_done_callback(lambda _: seen.append(topic.next - first))
         cluster.client(node).call("ledger.book", "a")
         assert seen == [2]
 
@@ -29,7 +31,8 @@ def test_readers_end_although_a_command_hangs() -> None:
     with Cluster(1, prepare=lambda node: node.machines.add(Ledger)) as cluster:
         host = cluster.leader().host
         feed = host.machines.feed
-        waiting = feed.wait(feed.next)
+        topic = feed.topic(changed_key(Ledger))
+        waiting = feed.wait(topic, topic.next)
         host.store.changes.deferred = {}  # as while an entry is applied
         feed.end()
         assert waiting.done()

@@ -90,6 +90,7 @@ FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     "check_peer": lambda node: node.check_peer(LOCAL_CLIENT) is None,
     "tls_context": lambda node: node.tls_context() is None,
     "changes": lambda node: next(node.changes(Desk)).value == {"notes": {}},
+    "position": lambda node: node.position().get().place == 0,
     "until": lambda node: node.until(Desk, lambda desk: not desk.notes).get(),
     "propose": lambda node: node.propose(["incr", "n"]) == 1,
     "request": lambda node: node.request("incr", "n") == 1,

@@ -407,5 +407,5 @@ def test_a_reader_can_follow_one_dict(world: FeedNode) -> None:
         ({"b": [2, 3]}, (), False),
         ({}, ("a",), False),
     ]
-    with pytest.raises(ConfigError, match="a dict of the machine: flags, by_number"):
+    with pytest.raises(ConfigError, match="The machine has flags, by_number"):
         world.changes().of(lambda state: state.writes)

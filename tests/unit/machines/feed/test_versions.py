@@ -38,7 +38,7 @@ def test_a_resumed_reader_waits_for_its_version(event):
     if event == "write":
         bench(lambda m: m.t.update(a=7))
     else:
-        bench.store.changes.on_expired["m.t"]("b")
+        bench.store.changes.on_expired["m.t"]("b", 7)
     feed.has_ended = True  # so that the reader returns where it would wait
     assert list(changes) == []
 
