@@ -104,13 +104,15 @@ def make_default_node(
 ) -> RaftNode:
     """Build the node that the command line asks for, not yet started.
 
-    `parser` may hold flags of your own; the parsed arguments are kept as `node.args`. `machines`
-    are replicated alongside the Redis data, and `leader_tasks` run while the node leads. If the
-    command line belongs to something else, such as a web server, `variable` names an environment
-    variable with the flags: NODE="-i 1 -a 127.0.0.1:5010". The server's workers then share the
-    node, and a missing variable is an error only when the node starts. `handlers` are functions
-    with `@write_handler` or `@read_handler`. To choose their commands' names, pass a dict, as in
-    `handlers={"cart-add": order}`.
+    `parser` may hold flags of your own; the parsed arguments are kept as `node.args`. If it has a
+    flag that a node has too, such as `--dir`, give the node that setting in its variable.
+
+    `machines` are replicated alongside the Redis data, and `leader_tasks` run while the node leads.
+    If the command line belongs to something else, such as a web server, `variable` names an
+    environment variable with the flags: NODE="-i 1 -a 127.0.0.1:5010". The server's workers then
+    share the node, and a missing variable is an error only when the node starts. `handlers` are
+    functions with `@write_handler` or `@read_handler`. To choose their commands' names, pass a
+    dict, as in `handlers={"cart-add": order}`.
     """
     if parser is None:
         parser = NodeParser(

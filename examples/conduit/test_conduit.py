@@ -35,6 +35,23 @@ def titles(answer):
     return [article["title"] for article in answer.json()["articles"]]
 
 
+def test_a_browser_resumes_with_the_comments_of_its_article(web):
+    ann = join(web, "ann")
+    first, second = publish(web, ann), publish(web, ann)
+    web.post(f"{first}/comments", json={"comment": {"body": "old"}}, headers=ann)
+    seen = {"Last-Event-ID": str(node.position().get())}
+    web.post(f"{second}/comments", json={"comment": {"body": "other"}}, headers=ann)
+    web.post(f"{first}/comments", json={"comment": {"body": "new"}}, headers=ann)
+    web.delete(f"{first}/comments/1", headers=ann)
+
+    node.shutdown()  # ends the stream, which the test client reads as a whole
+    lines = web.get(f"{first}/comments/live", headers=seen).text.splitlines()
+    added, removed = (json.loads(line[5:]) for line in lines if line.startswith("data:"))
+    assert [comment["body"] for comment in added["comments"]] == ["new"]
+    assert removed == {"comments": [], "removed": [1], "isWhole": False}
+    assert web.get("/articles/none/comments/live").status_code == 404
+
+
 def test_an_email_is_unique_in_any_case(web):
     join(web, "ann")
     again = {"username": "bob", "email": "ANN@example.org", "password": "x"}

@@ -1,10 +1,12 @@
 """The routes. Each calls one command, which checks and changes the state in one step."""
 
 import logging
+from collections.abc import AsyncIterator
 from typing import Annotated
 
-from fastapi import APIRouter, Body, FastAPI, HTTPException, Query, Request
+from fastapi import APIRouter, Body, Depends, FastAPI, Header, HTTPException, Query, Request
 from fastapi.responses import JSONResponse
+from fastapi.sse import EventSourceResponse, ServerSentEvent
 
 from pyraft_fast import raft
 from pyraft_fast.errors import Duplicate, Unavailable
@@ -15,6 +17,7 @@ from .passwords import check_password, hash_password
 from .records import User
 from .schemas import (
     ArticlePatch,
+    CommentNews,
     CommentView,
     FullArticle,
     Listing,
@@ -173,6 +176,20 @@ async def add_comment(
 @api.get("/articles/{slug}/comments")
 async def comments(me: Visitor, slug: str) -> dict[str, list[CommentView]]:
     return {"comments": await db.comments_of(me, slug)}
+
+
+@api.get("/articles/{slug}/comments/live", response_class=EventSourceResponse)
+async def live_comments(
+    me: Visitor,
+    article_id: Annotated[int, Depends(db.article_id)],
+    last_event_id: Annotated[str | None, Header()] = None,
+) -> AsyncIterator[ServerSentEvent]:
+    """Server-sent events with an article's comments, and then with those that come and go."""
+    changes = node.changes(Conduit, since=last_event_id)
+    async for change in changes.of(lambda state: state.comments_by_article[article_id]):
+        views = await db.comments_among(me, [*change.items])
+        news = CommentNews(comments=views, removed=change.gone, is_whole=change.is_whole)
+        yield ServerSentEvent(raw_data=news.model_dump_json(by_alias=True), id=str(change.position))
 
 
 @api.delete("/articles/{slug}/comments/{id}", status_code=204)

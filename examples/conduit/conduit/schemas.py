@@ -99,3 +99,11 @@ class CommentView(Schema):
     created_at: Timestamp
     updated_at: Timestamp
     author: Profile
+
+
+class CommentNews(Schema):
+    """New comments, and the ids of removed ones. With `is_whole`, it has all comments."""
+
+    comments: list[CommentView]
+    removed: tuple[int, ...]
+    is_whole: bool

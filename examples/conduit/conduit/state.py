@@ -290,6 +290,14 @@ class Conduit(Machine):
         comments = self.comments_by_article[self._article(slug).id].values()
         return [self._comment_view(comment, me) for comment in comments]
 
+    @read
+    def article_id(self, slug: str) -> int:
+        return self._article(slug).id
+
+    @read
+    def comments_among(self, me: int | None, ids: list[int]) -> list[CommentView]:
+        return [self._comment_view(self.comments[id], me) for id in ids if id in self.comments]
+
     @write(grows=False)
     def remove_comment(self, me: int, id: int) -> None:
         if id not in self.comments:
