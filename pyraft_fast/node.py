@@ -254,7 +254,8 @@ class RaftNode(NodeContextManager):
         in a thread, `node.retrying().sync.call("incr", "visits")`.
 
         `timeout` limits how long the cluster may be unavailable, and not how long a command may
-        wait. To limit the whole call, use `asyncio.wait_for`.
+        wait. To limit the whole call, use `asyncio.wait_for`. A write must take effect in the first
+        three quarters of `timeout`, so choose 20 to wait out an outage of 15 seconds.
         """
         is_number = isinstance(timeout, (int, float))
         calls: RetryingCalls | None = self._machine_calls.get(timeout) if is_number else None

@@ -28,6 +28,10 @@ def version[HandlerT: Own](
 
     Nodes then compare this number instead of the code, and code without a number is version 1. The
     cluster runs the highest version that all nodes have, which `pyraft-fast versions` shows.
+
+    If an edit does not change what the handler stores, as when you rename a variable, just put
+    `@raft.version(1)` above it, or keep the number that it has.
+
     Raises TypeError for an invalid version.
     """
     functions = dict(earlier or {})

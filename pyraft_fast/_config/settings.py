@@ -368,8 +368,11 @@ class Settings:
     expect: int | None = _setting(
         "--expect N",
         "number of founding nodes, if a name in -e resolves to several. An example is -i HOSTNAME "
-        "-a :5010 -e raft-headless:5010 --expect 3. Without -e, --expect 1 founds a cluster at "
-        "once, even if another one still counts on this node",
+        "-a :5010 -e raft-headless:5010 --expect 3. A new node without -e listens for a second "
+        "(0.2 s on loopback) before it founds a cluster, so that one which has lost its files joins "
+        "its members again. If those were down, it stops once they have a leader; with "
+        "--replace-after they stop calling it. --expect 1 founds a cluster at once, even if "
+        "another one still counts on this node",
         number(1, MEMBERS_MAX, "nodes"),
     )
     folder: str = _setting(
@@ -622,7 +625,9 @@ class Settings:
     )
     observer: bool = _setting(
         "--observer",
-        "hold all data and serve clients, but never vote",
+        "hold all data and serve clients, but never vote. RAFT NODE DEMOTE ID turns a voter into "
+        "an observer, and RAFT NODE PROMOTE ID does the opposite; start a promoted node without "
+        "this flag from then on",
         default=False,
     )
     drill: bool = _setting(
@@ -828,7 +833,9 @@ class Settings:
     )
     group_seeds: str | None = _setting(
         "--group-seeds LIST",
-        "nodes of group 0, through which another group joins: HOST:PORT,HOST:PORT",
+        "nodes of group 0, through which another group joins: HOST:PORT,HOST:PORT. To give a "
+        "group hosts of its own, start them as a new, empty cluster, with this flag, the cluster "
+        "secret and password, and an unused number for --group",
         _addresses,
     )
     cluster_secret: str | None = None  # instead of cluster_secret_file

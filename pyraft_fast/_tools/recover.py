@@ -40,6 +40,15 @@ EPILOG: Final = """\
 Afterwards start the node as usual, without -e. Every other node, an old member too, must join it
 with an empty folder and -e; old members with their files are refused by name.
 
+With --all-groups, choose a host that is behind in no group. If there is none, recover each group
+where it is furthest ahead. Say that host 1 is ahead in group 0, and host 2 in group 1:
+
+1. On host 1, run `pyraft-fast recover --dir n1`, and move the files n1/group-1/raft_* away.
+2. On host 2, run `pyraft-fast recover --dir n2/group-1`, and move the files n2/raft_* away.
+3. Start both hosts, with each other in -e. On host 2, which lacks group 0, write --group 0 in
+   place of --groups.
+4. When `pyraft-fast status` shows node 2 as ready, restart it with --groups as usual.
+
 exit status: 0 done (or --dry-run said what would be done); 1 nothing was done, or an interrupted
 run has to be repeated: the reason is the last line; 2 invalid flags.
 """

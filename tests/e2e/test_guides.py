@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import itertools
 import os
 import re
@@ -10,6 +11,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from itertools import batched
 from pathlib import Path
 
 import pytest
@@ -25,7 +27,7 @@ from tests.e2e.cluster import (
     with_ports,
 )
 from tests.e2e.command_line import Dev, command, web_ports
-from tests.support.manual import DOCS, blocks
+from tests.support.manual import DOCS, example
 
 GUIDES = [
     "background.md", "calls.md", "settings.md", "from-pyraft.md", "handlers.md",
@@ -117,8 +119,9 @@ def test_a_guide_prints_what_it_shows(page: str, reader: Reader) -> None:
 
 
 def test_a_browser_gets_changes_and_does_not_keep_the_server_running(reader: Reader) -> None:
-    shop, _, app, _, route, *_ = blocks("web.md", "python")
-    machine = shop.partition("node = ")[0]
+    machine = example("indexes.md", "class Shop(").partition("if __name__")[0]
+    app = example("web.md", "FastAPI(lifespan").replace("Likes", "Shop").replace("{item}", "")
+    route = example("web.md", "EventSourceResponse")
     (reader.folder / "live.py").write_text(f"from fastapi import FastAPI\n{machine}{app}{route}")
     (flag,) = re.findall(r"Start uvicorn with `(.*?)`", (DOCS / "web.md").read_text())
     port = free_port()
@@ -126,15 +129,28 @@ def test_a_browser_gets_changes_and_does_not_keep_the_server_running(reader: Rea
     environment = {**os.environ, "NODE": f"-a 127.0.0.1:{free_port()}"}
     server = reader.stack.enter_context(subprocess.Popen(words, cwd=reader.folder, env=environment))
     reader.stack.callback(server.kill)
-    reader.run(f"curl -X POST 127.0.0.1:{port}/likes/pen")
 
-    browser = http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_SECONDS)
-    reader.stack.callback(browser.close)
-    browser.request("GET", "/likes")
-    events = filter(bytes.strip, browser.getresponse())
-    assert next(events) == b'data: {"pen": 1}\n'
-    reader.run(f"curl -X POST 127.0.0.1:{port}/likes/ink")
-    assert next(events) == b'data: {"ink": 1}\n'
+    def add(id: str, customer: str) -> None:
+        reader.run(f"curl -X POST '127.0.0.1:{port}/likes/?id={id}&customer={customer}'")
+
+    def connect_browser(headers: dict[str, str]) -> Iterator[tuple[list[str], bool, str]]:
+        browser = http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_SECONDS)
+        reader.stack.callback(browser.close)
+        browser.request("GET", "/orders/ann", headers=headers)
+        for lines in batched(filter(bytes.strip, browser.getresponse()), 2, strict=True):
+            event = dict(line.decode().strip().split(": ", 1) for line in lines)
+            data = json.loads(event["data"])
+            yield [*data["items"]], data["is_whole"], event["id"]
+
+    add("a", "ann")
+    events = connect_browser({})
+    keys, is_whole, id = next(events)
+    assert (keys, is_whole) == (["a"], True)
+    add("b", "bob")
+    add("c", "ann")
+    change = next(events)
+    assert change[:2] == (["c"], False)
+    assert next(connect_browser({"Last-Event-ID": id})) == change
 
     server.terminate()
     server.wait(WAIT_SECONDS)

@@ -2,18 +2,26 @@
 
 import asyncio
 import sqlite3
+import textwrap
 import threading
 import uuid
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 import pytest
 import redis
+from fastapi import FastAPI, Header, Response
+from fastapi.testclient import TestClient
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 import pyraft_fast
 from pyraft_fast import Machine, RaftNode, raft, read, write
@@ -71,6 +79,107 @@ def test_fields_begin_empty_or_with_their_default() -> None:
 
     with Cluster(Shop) as cluster:
         assert cluster[Shop].view() == (0, 1, "welcome")
+
+
+def test_a_parent_is_deleted_with_its_children() -> None:
+    @dataclass
+    class Comment:
+        ticket_id: int
+
+    class Tickets(paste("machines.md", "by_ticket", "Tickets", Comment=Comment)["Tickets"]):
+        @write
+        def comment(self, id: int, ticket: int) -> list[int]:
+            self.comments[id] = Comment(ticket)
+            return [*self.comments]
+
+    with closing(Cluster(Tickets, nodes=1)) as cluster:
+        tickets = cluster[Tickets]
+        first, second = tickets.open("printer"), tickets.open("scanner")
+        for id, ticket in enumerate([first, second, first]):
+            tickets.comment(id, ticket)
+        tickets.remove(first)
+        assert tickets.comment(3, second) == [1, 3]
+
+
+def test_machines_with_one_base_class_have_their_own_types_and_data() -> None:
+    order = define("machines.md", "class Orders(")["Order"]
+    page = define("machines.md", "class Registry", Order=order)
+
+    class Prices(page["Registry"][int]): ...
+
+    with closing(Cluster(page["Drafts"], Prices, nodes=1)) as cluster:
+        cluster.send("drafts.put", "a", '{"item":"pen","amount":3}')
+        cluster.send("prices.put", "b", "7")
+        found = [next(cluster.node.changes(kind)).value for kind in (page["Drafts"], Prices)]
+    assert found == [{"items": {"a": order("pen", 3)}}, {"items": {"b": 7}}]
+
+
+def test_old_orders_move_to_a_warehouse_with_their_last_change() -> None:
+    shop = define("indexes.md", "class Shop(", timedelta=timedelta)
+    body = textwrap.indent(example("background.md", "by_date"), "    ")
+    rename = "    @write\n    def rename(self, id: str) -> None: self.orders[id].customer = 'eve'"
+    exec(f"class Shop(Shop):\n{body}\n{rename}", shop)
+    saved: dict[str, str] = {}
+
+    async def upsert(orders: list[tuple[str, Any]]) -> None:
+        if not saved:
+            cluster[shop["Shop"]].rename("0")
+        saved.update((id, order.customer) for id, order in orders)
+
+    async def sleep(seconds: float) -> None:
+        raise Enough
+
+    names = {"warehouse": SimpleNamespace(upsert=upsert), "asyncio": SimpleNamespace(sleep=sleep)}
+    retire = define("background.md", "def retire", Shop=shop["Shop"], **names)["retire"]
+    with closing(Cluster(shop["Shop"], nodes=1)) as cluster:
+        for id in range(3):
+            cluster[shop["Shop"]].add(str(id), "ann")
+            cluster.pass_time(timedelta(days=40))
+        with pytest.raises(Enough):
+            asyncio.run(retire(cluster.node, 1))
+        assert saved == {"0": "eve"}
+        assert cluster[shop["Shop"]].newest("ann") == ["2", "1"]
+        assert not cluster[shop["Shop"]].newest("eve")
+
+
+def test_an_edit_with_an_old_etag_is_refused() -> None:
+    @dataclass
+    class Note:
+        text: str = ""
+        etag: str = '"new"'
+
+    class Notes(Machine):
+        notes: dict[str, Note]
+        edit = define("web.md", "note.etag", uuid4=uuid.uuid4)["edit"]
+
+        @write
+        def text(self, id: str) -> str:
+            return self.notes.setdefault(id, Note()).text
+
+    app = FastAPI()
+    with closing(Cluster(Notes, nodes=1)) as cluster, TestClient(app) as web:
+        names = {"app": app, "Header": Header, "Response": Response, "Notes": Notes}
+        define("web.md", "if_match", node=cluster.node, **names)
+        cluster[Notes].text("a")
+        first, late = (web.put(f"/notes/a?text={x}", headers={"If-Match": '"new"'}) for x in "12")
+        assert (first.status_code, late.status_code, cluster[Notes].text("a")) == (200, 412, "1")
+        assert web.put("/notes/a?text=3", headers={"If-Match": first.headers["ETag"]}).is_success
+
+
+def test_a_commands_span_is_a_child_of_its_callers(tmp_path: Path) -> None:
+    provider, exporter = TracerProvider(), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    tracer = provider.get_tracer("shop")
+
+    class Orders(define("machines.md", "class Orders(")["Orders"]):
+        cancel = define("monitoring.md", "tracer", tracer=tracer)["cancel"]
+
+    with new_node(tmp_path, Orders) as node, Client(node.addr) as client:
+        client[Orders].add("a", "pen", 3)
+        with tracer.start_as_current_span("request"):
+            client[Orders].cancel("a")
+    cancel, request = exporter.get_finished_spans()
+    assert (cancel.name, cancel.parent.span_id) == ("cancel", request.context.span_id)
 
 
 def test_an_exception_in_another_machine_undoes_the_whole_write() -> None:

@@ -33,7 +33,8 @@ lazy from pyraft_fast._store.full_checks import FAULT_ADVICE
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
 LAG is the number of log entries by which a node is behind. The user needs the command INFO.
-Problems that may quote data are shown in full only to a user who may read all keys.
+Problems that may quote data, such as why a migration has failed or data were repaired, come from
+INFO details. They are shown in full only to a user who may read all keys.
 
 exit status: 0 all members are ready and take writes; 1 no node answers, or a group has no leader
 or takes no writes; 2 invalid flags; 3 the cluster works, but not all its members or commands do.

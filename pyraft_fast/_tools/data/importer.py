@@ -56,14 +56,22 @@ With --follow, the command keeps copying changes and deletions. To switch over, 
 the source and press Ctrl-C. After one last round, the cluster has everything. Each round reads
 every value of the source, and needs about 200 bytes of memory per key.
 
---delete leaves alone the databases that are empty in the source. If slots of a Redis Cluster move
-during an import, run it again with --delete.
+The last round also reads the cluster's keys, so it takes longer. Deadlines are copied as points in
+time.
+
+--delete also removes keys that you have written to the cluster yourself. It leaves alone the
+databases that are empty in the source. If slots of a Redis Cluster move during an import, run it
+again with --delete.
 
 A compressed or piped file needs room for a plain copy in TMPDIR. An AOF or a ZooKeeper's
 tree is read into this command's memory first.
 
 Streams lose the record of XADD IDMP, so let producers finish their retries first. Entries that
 XNACK has released stay pending under an empty consumer name, where XAUTOCLAIM finds them.
+
+Znodes keep their data, versions, times, ACLs and sequence counters, and ephemeral ones are left
+out. Containers and TTL nodes become persistent, so delete those yourself when they are no longer
+needed. The ZooKeeper must accept connections without TLS.
 
 Anything that could not be imported is listed with the reason.
 

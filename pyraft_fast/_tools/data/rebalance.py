@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TextIO
 
 from pyraft_fast._base.limits import SLOTS
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._server.groups.gossip import STOPPING_ADVICE
 from pyraft_fast._server.groups.slots import Slots
@@ -39,6 +39,16 @@ interrupted, the current move still finishes; run it again for the rest.
 
 To move particular slots, send CLUSTER MIGRATESLOTS SLOTSRANGE FIRST LAST NODE ID to their group.
 CLUSTER CANCELSLOTMIGRATIONS cancels the moves that are still copying.
+CLUSTER GETSLOTMIGRATIONS shows each move, and why it failed. A move fails if the target passes
+90 percent of its maxmemory, and the slots then stay where they were.
+"""
+EPILOG: Final = """\
+To go back to one group:
+
+1. Remove every group but 0, which cannot be removed, with --remove.
+2. Restart the hosts one at a time, without --groups and --group. A node that keeps either flag
+   would convert the cluster again.
+3. Send CLUSTER UNGROUP to any node.
 """
 
 
@@ -120,7 +130,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(prog="pyraft-fast rebalance", description=DESCRIPTION, allow_abbrev=False)
+    parser = tool_parser("rebalance", DESCRIPTION, EPILOG)
     parser.add_argument("address", type=with_hosts, metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
         "--remove",

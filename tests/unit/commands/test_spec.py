@@ -19,6 +19,11 @@ from tests.unit.commands.fake_node import FakeNode
 from tests.unit.server.dispatch_table_of import dispatch_table_of
 
 PAGE = ROOT / "docs" / "commands.md"
+# Users never send these themselves, and need their names only for ACL rules.
+PROTOCOL = (
+    "raft.as", "raft.as_ro", "raft.backup", "raft.clock", "raft.end", "raft.entries", "raft.evict",
+    "raft.link", "raft.once", "raft.purge",
+)  # fmt: skip
 ONE = Keys(1, 1, 1)
 OUR_OWN = {
     "add_node", "checkpoint", "client consistency", "cluster ungroup", "del_node", "getdump",
@@ -112,6 +117,8 @@ def page_as_it_should_be() -> str:
     groups = defaultdict(lambda: defaultdict(list))
     for group, name, command in listed_commands():
         kind = "local" if command.local else command.kind
+        if name in PROTOCOL:
+            continue
         if is_our_own(name, command):
             cell = f"{name.upper()} {command.syntax}".rstrip().replace("|", "\\|")
             own.append(f"| `{cell}` | {command.summary} | {kind} |")
@@ -131,7 +138,9 @@ def page_as_it_should_be() -> str:
                 break_on_hyphens=False,
             )
             lines.append(item.replace("~", " "))
-    return "\n".join([*lines, "", "## Our own commands", "", *own, ""])
+    names = ", ".join(f"`{name.upper()}`" for name in PROTOCOL)
+    protocol = textwrap.fill(f"Nodes, tools and our client also use {names}.", 130)
+    return "\n".join([*lines, "", "## Our own commands", "", *own, "", protocol, ""])
 
 
 def test_the_reference_lists_all_commands() -> None:

@@ -52,7 +52,7 @@ class Likes(Machine):
         self.counts[item] = self.counts.get(item, 0) + 1
 
 
-def test_a_websocket_gets_all_counts_and_then_each_change() -> None:
+def test_a_websocket_gets_each_change_from_now_on() -> None:
     names = {"raft": raft, "FastAPI": FastAPI, "Likes": Likes}
     for code in blocks("web.md", "python"):
         if "app = FastAPI" in code or "@app.websocket" in code:
@@ -62,6 +62,5 @@ def test_a_websocket_gets_all_counts_and_then_each_change() -> None:
         with TestClient(names["app"]) as web:
             web.post("/likes/pen")
             with web.websocket_connect("/likes") as browser:
-                assert browser.receive_json() == {"pen": 1}
                 web.post("/likes/ink")
                 assert browser.receive_json() == {"ink": 1}
