@@ -369,8 +369,8 @@ class Settings:
         "--expect N",
         "number of founding nodes, if a name in -e resolves to several. An example is -i HOSTNAME "
         "-a :5010 -e raft-headless:5010 --expect 3. A new node without -e listens for a second "
-        "(0.2 s on loopback) before it founds a cluster, so that one which has lost its files joins "
-        "its members again. If those were down, it stops once they have a leader; with "
+        "(0.2 s on loopback) before it founds a cluster, so that one which has lost its files "
+        "joins its members again. If those were down, it stops once they have a leader; with "
         "--replace-after they stop calling it. --expect 1 founds a cluster at once, even if "
         "another one still counts on this node",
         number(1, MEMBERS_MAX, "nodes"),

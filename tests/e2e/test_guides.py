@@ -2,8 +2,8 @@
 
 import contextlib
 import http.client
-import json
 import itertools
+import json
 import os
 import re
 import shutil

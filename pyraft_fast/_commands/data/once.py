@@ -341,7 +341,7 @@ class Once:
         known_until_ms: int = self._sessions.deadlines.get(name, 0)
         return known_until_ms - KNOWN_MS - now_ms
 
-    def _expired(self, name: str, value: object) -> None:
+    def _expired(self, name: str, value: object = None) -> None:
         self._answers.pop(name, None)
         self._hashes.pop(name, None)
         self._details.pop(name, None)

@@ -30,7 +30,7 @@ class Router:
         self._table = table
         self._layout = layout
         self._columns = layout.queried[:field_count]
-        self._extractors = layout.extractors[:field_count]
+        self._extractors = layout.extractors[: field_count or 1]  # `prefixes` needs one
         self._reader = FieldReader(table, [layout])
         # A topic lives as long as a reader or the feed's buffer refers to it.
         self._topics: WeakValueDictionary[bytes, Topic] = WeakValueDictionary()
@@ -88,8 +88,9 @@ class Router:
         part = self._reader.read(stored)
         if self._reader.is_unreadable and self._layout.gap_of(part) is not None:
             return None
+        keys = prefixes(self._extractors, self._layout.list_path, part)
         # TOP marks an entry that has a None or a NaN.
-        return {key.lstrip(TOP) for key in prefixes(self._extractors, self._layout.list_path, part)}
+        return {key.lstrip(TOP) if self._columns else b"" for key in keys}
 
     def _prefix_of(self, fields: tuple[Any, ...]) -> bytes:
         pairs = zip(self._columns, fields, strict=False)

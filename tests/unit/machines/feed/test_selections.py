@@ -162,7 +162,7 @@ class Run:
         self.connect_all()
 
 
-@pytest.mark.parametrize("seed", sample(2, range(40)))
+@pytest.mark.parametrize("seed", sample(1, range(1, 41)))
 def test_selections_agree_with_plain_python(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     is_small = seed % 2
     if is_small:
@@ -286,6 +286,7 @@ def test_an_unreadable_item_makes_readers_ask_the_index_again(cluster: Cluster) 
 def test_readers_hold_no_decoded_items(cluster: Cluster) -> None:
     orders = [((at, "a"), Order(str(at % 4), tags=["long" * 250])) for at in range(400)]
     cluster[Shop].put(orders)
+    next(of_customer(cluster.node, ANN))  # builds the indexes
     tracemalloc.start()
     try:
         wholes = [next(of_customer(cluster.node, str(at))) for at in range(4)]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyraft_fast import Table, converts
+from pyraft_fast import Index, Table, converts
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._changes import Changes
@@ -47,3 +47,27 @@ def test_a_resumed_reader_waits_for_its_version(event):
     bench.store.begin(1000)
     bench(lambda m: m.t.update(c=50))
     assert next(changes)[1:4] == ("t", "c", 50)
+
+
+@pytest.mark.parametrize("since", [None, Position(1, 0, 0)])
+def test_a_selection_begins_when_its_version_is_in_charge(since):
+    fields = {"t": Table[str, int]}
+    euros = Bench(machine(fields, {"by_price": Index("t")})).migrate()
+    euros(lambda m: m.t.update(a=7))
+    body = {"by_price": Index("t"), "to_cents": converts("t")(staticmethod(to_cents))}
+    bench = release(euros, fields, body)
+    feed = bench.node.machines.feed
+    feed.cluster = lambda: 1
+    feed.keep()
+    changes = Changes(bench.node.machines, bench.lineage.newest.shape.kind, read, since)
+    selected = changes.of(lambda m: m.by_price[700])
+
+    bench(lambda m: m.t.update(b=700))
+    feed.has_ended = True
+    assert list(selected) == []
+
+    bench.migrate()
+    assert next(selected).items == {"a": 700}
+    bench.store.begin(1000)
+    bench(lambda m: m.t.update(a=50))
+    assert next(selected).gone == ("a",)
