@@ -12,6 +12,7 @@ import msgspec
 
 from pyraft_fast._native._index import prefixes, sort_key
 from pyraft_fast.machines._feed.topics import NEVER, BufferedChange, Place, Topic
+from pyraft_fast.machines._indexes.cutting import cutter_for
 from pyraft_fast.machines._indexes.entries import Layout
 from pyraft_fast.machines._indexes.field_reader import FieldReader
 from pyraft_fast.machines._indexes.layers import TOP
@@ -30,7 +31,10 @@ class Router:
         self._table = table
         self._layout = layout
         self._columns = layout.queried[:field_count]
-        self._extractors = layout.extractors[: field_count or 1]  # `prefixes` needs one
+        # Even without a subscript we need a field, which shows whether the index has an item.
+        count = field_count or 1
+        self._extractors = layout.extractors[:count]
+        self._cutter = layout.cutter and cutter_for(table.form.codec, layout.columns[:count])
         self._reader = FieldReader(table, [layout])
         # A topic lives as long as a reader or the feed's buffer refers to it.
         self._topics: WeakValueDictionary[bytes, Topic] = WeakValueDictionary()
@@ -85,10 +89,13 @@ class Router:
             except msgspec.ValidationError, TypeError, ValueError:
                 return None
 
-        part = self._reader.read(stored)
-        if self._reader.is_unreadable and self._layout.gap_of(part) is not None:
-            return None
-        keys = prefixes(self._extractors, self._layout.list_path, part)
+        if self._cutter is not None and (cut := self._cutter.entry(stored, b"")) is not None:
+            keys = [cut]
+        else:
+            part = self._reader.read(stored)
+            if self._reader.is_unreadable and self._layout.gap_of(part) is not None:
+                return None
+            keys = prefixes(self._extractors, self._layout.list_path, part)
         # TOP marks an entry that has a None or a NaN.
         return {key.lstrip(TOP) if self._columns else b"" for key in keys}
 

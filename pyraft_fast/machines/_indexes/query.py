@@ -295,7 +295,7 @@ class Query:
     def committed_names(self) -> list[str]:
         """The names of all committed items in the range, even of those that have expired."""
         source = self._index.sorted
-        entries = take(source, self._first, self._end, False, sys.maxsize, self._sequences)
+        entries = take(source, self._first, self._end, False, sys.maxsize, source.sequences())
         return [name_in(entry) for entry in entries]
 
     def values(self, reverse: bool, limit: int | None, offset: int) -> list[Any]:
