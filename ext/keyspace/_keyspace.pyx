@@ -19,7 +19,7 @@ The files
 They are all included here, and share one namespace. Start with `_keyspace_tracker.pxi`.
 
     who may change what      tracker, reading, copies, slots, deadlines
-    all or nothing           transaction, journal, logs, tracked, heaps
+    all or nothing           transaction, journal, logs, records, tracked, heaps
     checking write handlers  review, notes, storable, enums
     the same below level 12  handler, writing, sharing
     comparing nodes          digest, changes, outcome, full_check, depth
@@ -94,7 +94,7 @@ from cpython.long cimport PyLong_AsLongLongAndOverflow, PyLong_Check
 from cpython.object cimport Py_TYPE, PyObject, PyTypeObject, visitproc
 from cpython.sequence cimport PySequence_Fast_GET_ITEM, PySequence_Fast_GET_SIZE
 from cpython.set cimport PyFrozenSet_Check, PySet_Check, PySet_GET_SIZE
-from cpython.tuple cimport PyTuple_Check
+from cpython.tuple cimport PyTuple_Check, PyTuple_GET_ITEM, PyTuple_New, PyTuple_SET_ITEM
 from cpython.unicode cimport (
     PyUnicode_Check,
     PyUnicode_DATA,
@@ -159,6 +159,7 @@ include "_keyspace_sharing.pxi"
 include "_keyspace_writing.pxi"
 include "_keyspace_handler.pxi"
 include "_keyspace_logs.pxi"
+include "_keyspace_records.pxi"
 include "_keyspace_tracked.pxi"
 include "_keyspace_heaps.pxi"
 include "_keyspace_review.pxi"

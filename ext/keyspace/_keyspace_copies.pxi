@@ -26,7 +26,7 @@ cdef bint is_flat(object entries) noexcept:
     cdef PyObject* part
     cdef Py_ssize_t at = 0
     while PyDict_Next(entries, &at, NULL, &part):
-        if not (is_immutable(part) or part == <PyObject*> True or part == <PyObject*> False):
+        if not (is_immutable(part) or type(<object> part) is bool):
             return False
     return True
 
@@ -185,21 +185,77 @@ class FilledList(ProgramCopy, list):
         return list(self)
 
 
-cdef object part_of(dict parts, object stored):
-    """The copy of a part. `parts` has the earlier ones by id, or is None if they are read-only."""
+@cython.final
+@cython.internal
+cdef class PartCopies:
+    """The copies that a read has got of a large container's parts. It may change them.
+
+    A loop would pile up a copy of each part. So of all but the newest few, we keep only those that
+    the read has changed or still holds.
+    """
+
+    cdef dict kept  # the address of a stored part -> its copy, and itself to reserve that address
+    cdef list recent  # a ring of stored parts and their copies, in turn
+    cdef Py_ssize_t oldest
+
+    def __cinit__(self):
+        self.kept, self.recent = {}, []
+
+    cdef object copy_of(self, object stored):
+        cdef Py_ssize_t at
+        for at in range(0, len(self.recent), 2):
+            if <PyObject*> PyList_GET_ITEM(self.recent, at) == <PyObject*> stored:
+                return self.recent[at + 1]
+        if self.kept and (found := self.kept.get(address_of(stored))) is not None:
+            return (<tuple> found)[0]
+
+        copy = copy_for_program(stored, False, False)
+        if len(self.recent) < 2 * sizes.open_loans_max:
+            self.recent += (stored, copy)
+            return copy
+        at, old = self.oldest, self.recent[self.oldest]
+        if not is_untouched(<PyObject*> PyList_GET_ITEM(self.recent, at + 1), old):
+            self.kept[address_of(old)] = self.recent[at + 1], old
+        self.oldest = (at + 2) % len(self.recent)
+        self.recent[at], self.recent[at + 1] = stored, copy
+        return copy
+
+
+cdef bint is_untouched(PyObject* copy, object stored) noexcept:
+    """Whether a copy is plain and unchanged, and only its holder leads to any part of it."""
+    cdef PyObject* key
+    cdef PyObject* part
+    cdef PyObject* stored_key
+    cdef PyObject* stored_part
+    cdef Py_ssize_t at = 0, stored_at = 0
+    if refs_of(copy) > 1 or kind_of(copy) != Py_TYPE(stored):
+        return False
+    if type(stored) is dict and PyDict_Size(<object> copy) == PyDict_Size(stored):
+        while PyDict_Next(stored, &stored_at, &stored_key, &stored_part):
+            PyDict_Next(<object> copy, &at, &key, &part)
+            if key != stored_key or not (
+                part == stored_part or is_untouched(part, <object> stored_part)
+            ):
+                return False
+        return True
+
+    if type(stored) is not list and type(stored) is not tuple:
+        return False
+    if PySequence_Fast_GET_SIZE(<object> copy) != PySequence_Fast_GET_SIZE(stored):
+        return False
+    for at in range(PySequence_Fast_GET_SIZE(stored)):
+        part = PySequence_Fast_GET_ITEM(<object> copy, at)
+        stored_part = PySequence_Fast_GET_ITEM(stored, at)
+        if not (part == stored_part or is_untouched(part, <object> stored_part)):
+            return False
+    return True
+
+
+cdef inline object part_of(PartCopies parts, object stored):
+    """The copy of a part. `parts` is None if the copies are read-only."""
     if is_immutable(<PyObject*> stored):
         return stored
-    if parts is None:
-        return copy_for_program(stored, True, False)
-    address = <object> <size_t> <void*> stored
-    copy = parts.get(address)
-    if copy is None:
-        copy = parts[address] = copy_for_program(stored, False, False)
-        originals = parts.get(None)  # they stay alive, so that their ids are not reused
-        if originals is None:
-            originals = parts[None] = []
-        (<list> originals).append(stored)
-    return copy
+    return copy_for_program(stored, True, False) if parts is None else parts.copy_of(stored)
 
 
 class Unfilled:
@@ -219,7 +275,7 @@ class LazyDict(ProgramCopy, dict):
     __slots__ = ("_stored", "_parts")
 
     def __init__(self, stored, bint is_read_only):
-        self._parts = None if is_read_only else {}
+        self._parts = None if is_read_only else PartCopies()
         self._stored = stored
         if PyDict_Size(stored) <= sizes.shallow_copy_entries_max:
             if is_read_only:  # a write may change the original at any time
@@ -233,7 +289,7 @@ class LazyDict(ProgramCopy, dict):
         return self._stored if self._parts is not None else PyDict_Copy(committed(self._stored))
 
     def _plain(self):
-        cdef dict parts = self._parts
+        cdef PartCopies parts = self._parts
         return {key: part_of(parts, part) for key, part in dict.items(self._entries())}
 
     def _fill(self):
@@ -289,15 +345,16 @@ class LazyKeys(ProgramCopy, KeysView):
         return reversed(self._mapping)
 
 
-def _lazy_items(entries, order):
-    """Yield the items of a `LazyDict`, which the loop's body may fill and change."""
+def _lazy_entries(entries, order, bint gives_items):
+    """Yield the items or values of a `LazyDict`, which the loop's body may fill and change."""
     if type(entries) is not LazyDict:
-        yield from order(dict.items(entries))
+        yield from order(dict.items(entries) if gives_items else dict.values(entries))
         return
-    cdef dict parts = entries._parts
+    cdef PartCopies parts = entries._parts
     lazy = LazyDict
     for key, part in order(dict.items(entries._entries())):
-        yield key, part_of(parts, part) if type(entries) is lazy else entries[key]
+        part = part_of(parts, part) if type(entries) is lazy else entries[key]
+        yield (key, part) if gives_items else part
 
 
 class LazyItems(ProgramCopy, ItemsView):
@@ -307,10 +364,10 @@ class LazyItems(ProgramCopy, ItemsView):
         return self._mapping._plain().items()
 
     def __iter__(self):
-        return _lazy_items(self._mapping, iter)
+        return _lazy_entries(self._mapping, iter, True)
 
     def __reversed__(self):
-        return _lazy_items(self._mapping, reversed)
+        return _lazy_entries(self._mapping, reversed, True)
 
 
 class LazyValues(ProgramCopy, ValuesView):
@@ -320,17 +377,17 @@ class LazyValues(ProgramCopy, ValuesView):
         return self._mapping._plain().values()
 
     def __iter__(self):
-        return map(operator.itemgetter(1), _lazy_items(self._mapping, iter))
+        return _lazy_entries(self._mapping, iter, False)
 
     def __reversed__(self):
-        return map(operator.itemgetter(1), _lazy_items(self._mapping, reversed))
+        return _lazy_entries(self._mapping, reversed, False)
 
 
 class LazyList(ProgramCopy, list):
     __slots__ = ("_stored", "_parts")
 
     def __init__(self, stored, bint is_read_only):
-        self._parts = None if is_read_only else {}
+        self._parts = None if is_read_only else PartCopies()
         self._stored = stored
         if len(stored) <= sizes.plain_list_max:
             self._stored = list_of(stored)  # a write may change the original at any time
@@ -343,7 +400,7 @@ class LazyList(ProgramCopy, list):
         return self._stored if self._parts is not None else list_of(committed(self._stored))
 
     def _plain(self):
-        cdef dict parts = self._parts
+        cdef PartCopies parts = self._parts
         return [part_of(parts, part) for part in self._elements()]
 
     def _fill(self):
@@ -353,7 +410,7 @@ class LazyList(ProgramCopy, list):
         return self
 
     def __getitem__(self, index):
-        cdef dict parts = self._parts
+        cdef PartCopies parts = self._parts
         found = committed(self._stored)[index]
         if type(index) is slice:
             return [part_of(parts, part) for part in found]
@@ -375,7 +432,7 @@ class LazyList(ProgramCopy, list):
 
 def _lazy_elements(items, stored, Py_ssize_t at, Py_ssize_t step):
     """Yield the elements of a `LazyList`, which the loop's body may fill and change."""
-    cdef dict parts = items._parts
+    cdef PartCopies parts = items._parts
     lazy = LazyList
     for part in stored:
         if type(items) is not lazy:
@@ -395,7 +452,7 @@ class LazyValue(ProgramCopy):
 
     def __init__(self, value, bint is_read_only):
         self._value, self._is_filled = value, False
-        self._parts = None if is_read_only else {}
+        self._parts = None if is_read_only else ()
 
     @property
     def __class__(self):
@@ -476,7 +533,9 @@ cdef add_methods():
 
 def _searching(name):
     def search(self, *args):
-        return getattr(self._plain() if self._parts else committed(self._stored), name)(*args)
+        cdef PartCopies parts = self._parts
+        has_copies = parts is not None and parts.recent
+        return getattr(self._plain() if has_copies else committed(self._stored), name)(*args)
 
     return PyInstanceMethod_New(search)
 

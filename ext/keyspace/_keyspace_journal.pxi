@@ -50,6 +50,9 @@ cdef class Journal:
     cdef list tracked  # alternating containers and their tracked types
     cdef int pauses
     cdef bint has_saved_parts  # a command has saved a container inside another
+    cdef list loans  # the logs of the open ones, as a ring; see _keyspace_records.pxi
+    cdef Py_ssize_t oldest_loan
+    cdef set returned  # the addresses of the records whose logs we have dropped
     cdef dict assigned  # the containers that it has stored under keys, and fetched tuples
     cdef u64 word  # the digest of changes that concern no single key
 
@@ -61,6 +64,7 @@ cdef class Journal:
         self.commit_calls, self.undo_calls = [], []
         self.keyspaces, self.tracked = [], []
         self.spliced_lists, self.assigned = {}, {}
+        self.loans, self.returned = [], set()
         self.expiring_hashes = set()
 
     cpdef bint begin(self) except -1:
@@ -146,6 +150,10 @@ cdef class Journal:
             self.has_handler = False
             self.untrack()
             handling_journal = NULL
+            if self.loans:
+                self.loans = []
+            if self.returned:
+                self.returned.clear()
         while log is not None:
             log.stop()
             log = log.earlier
@@ -247,7 +255,7 @@ cdef class Journal:
         """Like `save`, for a container inside a dict."""
         if self.is_open:
             self.has_saved_parts = True
-            lend_entry(entries, key)
+            lend_entry(entries, key, False)
             self.save(entries[key])
 
     def note_splice(self, items, Py_ssize_t at, Py_ssize_t count, added, bint is_first=True, /):
@@ -261,7 +269,7 @@ cdef class Journal:
             if is_first:
                 log.limit_memory()
             if count == 1 and log.elements is not None:  # it may be moving to another list
-                lend_element(items, items[at], at)
+                lend_part(tracking_log(items), at, items[at], False)
             log.note_splice(at, count, added)
 
     cdef Log begin_log(self, object container):
@@ -309,10 +317,11 @@ cdef class Journal:
 
     cdef int lend(self, object value) except -1:
         """The handler is about to get a stored value, and may change anything in it."""
-        cdef Log log = log_of(value)
+        address = address_of(value)
+        cdef Log log = <Log> _logs.get(address)
         if (log is not None and log.is_lent) or category(value) != CONTAINER:
             return 0
-        if (type(value) is dict or type(value) is list) and self.lend_record(value):
+        if self.lend_record(value, address) is not None:
             return 0
         Py_EnterRecursiveCall(b" while a value is saved")
         try:
@@ -320,20 +329,66 @@ cdef class Journal:
         finally:
             Py_LeaveRecursiveCall()
 
-    cdef bint lend_record(self, object container) except -1:
-        """Lend a container with a single log, or return False if it is no record."""
-        cdef Py_ssize_t values_left = RECORD_VALUES_MAX
-        cdef list saved = []
-        # The log of an inner dict would go on recording, and so conflict with this one.
-        if self.has_saved_parts or not save_record(container, saved, &values_left):
+    cdef RecordLog lend_record(self, object value, object address):
+        """Lend a value with a single log, or return None if it is no record."""
+        if type(value) is not dict and type(value) is not list:
+            return None
+        # The log of an inner dict would go on recording, and so conflict with this one. A returned
+        # record has none, and must be digested as on a node that has kept its log.
+        if self.has_saved_parts and address not in self.returned:
+            return None
+        cdef RecordLog log = record_log(value, address)
+        if log is not None:
+            _logs[address] = self.add(log, value)
+            if self.spliced_lists:  # it may have been longer when a command saved it
+                self.spliced_lists.pop(address, None)
+        return log
+
+    cdef bint open_loan(self, Log lender, object place, object part) except -1:
+        """Lend a part of a large container, which the caller hands to the handler right away.
+
+        Returns False, and does nothing, unless that can be done as a loan.
+        """
+        address = address_of(part)
+        known = _logs.get(address)
+        if known is not None:
+            return type(known) is RecordLog and (<RecordLog> known).lender is lender
+        cdef RecordLog log = self.lend_record(part, address)
+        if log is None:
             return False
-        hide_from_collector(saved)
-        cdef RecordLog log = <RecordLog> self.add(RecordLog.__new__(RecordLog), container)
-        log.saved, log.is_lent = saved, True
-        _logs[address_of(container)] = log
-        if self.spliced_lists:  # it may have been longer when a command saved it
-            self.spliced_lists.pop(address_of(container), None)
+
+        log.lender, log.place = lender, place
+        if len(self.loans) < sizes.open_loans_max:
+            self.loans.append(log)
+            self.oldest_loan = 0
+        else:
+            self.close_loan(<RecordLog> self.loans[self.oldest_loan])
+            self.loans[self.oldest_loan] = log
+            self.oldest_loan = (self.oldest_loan + 1) % len(self.loans)
         return True
+
+    cdef int close_loan(self, RecordLog log) except -1:
+        """Drop its log, or else list its record in the lender's log."""
+        cdef Log later = self.newest, lender = log.lender
+        log.lender = None
+        if not log.is_needless():
+            return lend_for_good(lender, log.place, log.target)
+
+        self.returned.add(log.address)
+        log.stop()
+        if later is log:
+            self.newest = log.earlier
+        else:
+            while later.earlier is not log:
+                later = later.earlier
+            later.earlier = log.earlier
+        log.earlier = None
+        return 0
+
+    cdef inline int close_loans(self) except -1:
+        while self.loans:
+            self.close_loan(<RecordLog> self.loans.pop())
+        return 0
 
     cdef int lend_all(self, object parts) except -1:
         for part in parts:

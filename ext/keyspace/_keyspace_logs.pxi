@@ -3,7 +3,7 @@
 # A log begins before the first change of its `target`, and `undo` restores that very object. It
 # holds only what has changed, so that its cost does not depend on the target's size:
 #
-#     a record                   a copy of all its lists and dicts
+#     a record                   a copy of all its lists and dicts (_keyspace_records.pxi)
 #     a dict, hash or keyspace   the first old value of each key, and the places of removed keys
 #     a set or sorted set        the same for its dict, from which the rest follows
 #     a list                     each splice, or a copy if it is short
@@ -12,10 +12,6 @@
 #
 # Python reports every change of a watched dict. It has nothing like that for lists, so commands and
 # tracked lists (_keyspace_tracked.pxi) call `note_splice`.
-#
-# A *record* is a small list or dict with nothing but short scalars and further records in it. Most
-# lent containers are records, and a handler that loops over thousands changes few. So one log
-# covers a whole record, and quickly tells that it is unchanged.
 #
 # The journal drops all logs at the end of a run, so the garbage collector need not know them.
 #
@@ -47,8 +43,6 @@ cdef extern from "dict_order.h":
 
 cdef enum:
     STEP_COST = 16  # of remembering one splice or patch, in elements or bytes
-    RECORD_VALUES_MAX = 64  # at all depths together
-    RECORD_TEXT_MAX = 1024  # characters; a record that has changed is digested whole
 
 cdef dict _logs = {}  # the newest log of each container, by address, for all open journals
 
@@ -80,108 +74,6 @@ cdef class Log:
     cdef int undo(self) except -1:
         """Restore the target. All logs have stopped, and all later ones are undone."""
         return 0
-
-
-# Records
-
-@cython.final
-@cython.internal
-@cython.no_gc
-cdef class RecordLog(Log):
-    # For each container, outermost first: itself, the number of objects that it holds, and those.
-    # A dict holds its keys and values in turn.
-    cdef list saved
-
-    cdef int undo(self) except -1:
-        cdef Py_ssize_t at = 0, count
-        while at < len(self.saved):
-            container, count = self.saved[at], self.saved[at + 1]
-            at += 2 + count
-            held = self.saved[at - count : at]
-            if type(container) is list:
-                PyList_SetSlice(container, 0, len(container), held)
-            else:
-                fill_dict(container, dict(zip(held[::2], held[1::2])))
-        return 0
-
-    cdef bint is_unchanged(self) except -1:
-        cdef Py_ssize_t at = 0, count
-        while at < len(self.saved):
-            count = self.saved[at + 1]
-            if not holds_the_same(self.saved[at], self.saved, at + 2, count):
-                return False
-            at += 2 + count
-        return True
-
-    cdef bint may_have_shared_parts(self) except -1:
-        """Whether an inner container has a reference besides its parent's and our two."""
-        cdef Py_ssize_t at = 2 + <Py_ssize_t> self.saved[1]
-        while at < len(self.saved):
-            if refs_of(<PyObject*> PyList_GET_ITEM(self.saved, at)) > 3:
-                return True
-            at += 2 + <Py_ssize_t> self.saved[at + 1]
-        return False
-
-
-cdef bint save_record(object container, list saved, Py_ssize_t* values_left) except -1:
-    """Append a plain list or dict to `saved`. Returns False if it is no record."""
-    cdef PyObject* key
-    cdef PyObject* item
-    cdef Py_ssize_t at = 0, size = len(container), start = len(saved) + 2
-    values_left[0] -= size
-    if values_left[0] < 0 or size > sizes.lent_whole_max:
-        return False
-    saved.append(container)
-    if type(container) is list:
-        saved.append(size)
-        saved.extend(container)
-    else:
-        saved.append(2 * size)
-        while PyDict_Next(container, &at, &key, &item):
-            saved.append(<object> key)
-            saved.append(<object> item)
-
-    for at in range(start, len(saved)):
-        value = saved[at]
-        if type(value) is dict or type(value) is list:
-            if not save_record(value, saved, values_left):
-                return False
-        elif type(value) is str or type(value) is bytes or type(value) is RawText:
-            if len(value) > RECORD_TEXT_MAX:
-                return False
-        elif not is_plain(value):
-            return False
-    return True
-
-
-cdef bint holds_the_same(container, list saved, Py_ssize_t start, Py_ssize_t count) except -1:
-    cdef PyObject* key
-    cdef PyObject* item
-    cdef Py_ssize_t at = 0
-    if type(container) is list:
-        if len(<list> container) != count:
-            return False
-        for at in range(count):
-            if not is_same((<list> container)[at], saved[start + at]):
-                return False
-        return True
-
-    if 2 * PyDict_Size(container) != count:
-        return False
-    while PyDict_Next(container, &at, &key, &item):
-        if not (is_same(<object> key, saved[start]) and is_same(<object> item, saved[start + 1])):
-            return False
-        start += 2
-    return True
-
-
-cdef inline bint is_same(object one, object other) except -1:
-    """Whether they are one object, or scalars that nothing else tells apart."""
-    if one is other:
-        return True
-    if not (is_plain(one) and is_plain(other)):
-        return False
-    return digest_value(one, WHOLE) == digest_value(other, WHOLE)
 
 
 # Dicts
@@ -541,6 +433,7 @@ cdef class ListLog(Log):
         """`count` elements from index `at` on are about to be replaced. The list must be plain."""
         cdef list removed = slice_of(self.target, at, at + count) if count else []
         if self.elements is not None:
+            self.journal.close_loans()  # their indexes are about to change
             self.follow_splice(at, removed, added)
         if self.whole is None:
             self.splices.append((at, len(added), removed))

@@ -48,9 +48,13 @@ cdef inline int set_kind(object value, object kind) except -1:
     return 0
 
 
-cdef Log tracking_log(object container):
+cdef inline Log tracking_log(object container):
     """The log of a tracked container, or None in another thread or after the handler has ended."""
-    cdef Log log = log_of(container)
+    return tracking_log_at(address_of(container))
+
+
+cdef Log tracking_log_at(object address):
+    cdef Log log = <Log> _logs.get(address)
     return log if log is not None and log.is_lent and log.journal.is_here() else None
 
 
@@ -77,26 +81,49 @@ class Tracked:
         return plain_kind(self)
 
 
+cdef inline int lend_part(Log log, object place, object part, bint is_handed_out) except -1:
+    """Lend the part at a key or index of a tracked container, whose `tracking_log` is `log`.
+
+    `is_handed_out` says that the caller holds the part until the handler has got it.
+    """
+    if is_scalar(<PyObject*> part) or log is None or not is_unlisted(log, place, part):
+        return 0
+    if is_handed_out and log.journal.open_loan(log, place, part):
+        return 0
+    return lend_for_good(log, place, part)
+
+
+cdef inline bint is_unlisted(Log log, object place, object part) except -1:
+    """Whether a part can change, and the log does not know it as one that is lent or new."""
+    if type(log) is ListLog:
+        elements = (<ListLog> log).elements
+        return not (is_plain(part) or (elements and address_of(part) in elements))
+    return isinstance(log, DictLog) and place not in (<DictLog> log).old and not is_plain(part)
+
+
+cdef int lend_for_good(Log log, object place, object part) except -1:
+    """Lend a part, and list it in its container's log, so that the review visits it."""
+    cdef Py_ssize_t at, size
+    if type(log) is not ListLog:
+        PyDict_SetDefault((<DictLog> log).old, place, part)
+    elif address_of(part) not in (<ListLog> log).elements:
+        at, size = place, len(log.target)
+        (<ListLog> log).element_at(part, at + size if at < 0 else at, size).count = 1
+    return log.journal.lend(part)
+
+
 # Dicts
 
-cdef int lend_entry(object entries, object key) except -1:
+cdef int lend_entry(object entries, object key, bint is_handed_out) except -1:
     cdef PyObject* found = PyDict_GetItemWithError(entries, key)
     if found is NULL or is_scalar(found):
         return 0
-    return lend_value(tracking_log(entries), key, <object> found)
-
-
-cdef inline int lend_value(Log log, object key, object value) except -1:
-    # If the log knows the key, its value is lent already or is new.
-    if isinstance(log, DictLog) and key not in (<DictLog> log).old and not is_plain(value):
-        (<DictLog> log).old[key] = value
-        log.journal.lend(value)
-    return 0
+    return lend_part(tracking_log(entries), key, <object> found, is_handed_out)
 
 
 cdef int lend_entries(object entries) except -1:
     for key in list(dict.keys(entries)):
-        lend_entry(entries, key)
+        lend_entry(entries, key, False)
     return 0
 
 
@@ -105,12 +132,12 @@ cdef int lend_entries(object entries) except -1:
 cdef class EntryIterator:
     """Over the items or the values of a tracked dict."""
 
-    cdef object entries
+    cdef object address
     cdef object items
     cdef bint gives_items
 
     def __cinit__(self, entries, order, bint gives_items, /):
-        self.entries, self.gives_items = entries, gives_items
+        self.address, self.gives_items = address_of(entries), gives_items
         self.items = order(dict.items(entries))
 
     def __iter__(self):
@@ -120,7 +147,7 @@ cdef class EntryIterator:
         cdef tuple item = next(self.items)
         value = item[1]
         if not is_scalar(<PyObject*> value):
-            lend_value(tracking_log(self.entries), item[0], value)
+            lend_part(tracking_log_at(self.address), item[0], value, True)
         return item if self.gives_items else value
 
 
@@ -158,24 +185,26 @@ class TrackedDict(Tracked):
     __slots__ = ()
 
     def __getitem__(self, key, /):
-        lend_entry(self, key)
-        return dict.__getitem__(self, key)
+        value = dict.__getitem__(self, key)
+        if not is_scalar(<PyObject*> value):
+            lend_part(tracking_log(self), key, value, True)
+        return value
 
     def get(self, key, default=None, /):
-        lend_entry(self, key)
+        lend_entry(self, key, True)
         return dict.get(self, key, default)
 
     def setdefault(self, key, default=None, /):
-        lend_entry(self, key)
+        lend_entry(self, key, True)
         return dict.setdefault(self, key, default)
 
     def pop(self, key, /, *default):
-        lend_entry(self, key)
+        lend_entry(self, key, False)
         return plain_kind(self).pop(self, key, *default)
 
     def popitem(self, /):
         if PyDict_Size(self):
-            lend_entry(self, next(_dict_reversed(self)))
+            lend_entry(self, next(_dict_reversed(self)), False)
         return plain_kind(self).popitem(self)
 
     def __iter__(self):
@@ -221,28 +250,19 @@ class TrackedHash(TrackedDict):
 
 # Lists
 
-cdef inline int lend_element(object items, object value, Py_ssize_t at) except -1:
-    """`at` may be negative."""
-    cdef ListLog log
-    if is_scalar(<PyObject*> value) or is_plain(value):
-        return 0
-    log = <ListLog> tracking_log(items)
-    if log is not None and address_of(value) not in log.elements:
-        log.element_at(value, at + len(items) if at < 0 else at, len(items)).count = 1
-        log.journal.lend(value)
-    return 0
-
-
 cdef list lent_slice(object items, object part):
     cdef list found = call_plain(items, plain_kind(items).__getitem__, (part,))
+    cdef Log log = tracking_log(items)
     for at, value in zip(range(len(items))[part], found):
-        lend_element(items, value, at)
+        lend_part(log, at, value, False)
     return found
 
 
 def _lending_elements(items, values, Py_ssize_t at, Py_ssize_t step):
+    address = address_of(items)
     for value in values:
-        lend_element(items, value, at)
+        if not is_scalar(<PyObject*> value):
+            lend_part(tracking_log_at(address), at, value, True)
         at += step
         yield value
 
@@ -299,7 +319,8 @@ class TrackedList(Tracked):
             value = <object> PyList_GET_ITEM(self, index)
         else:
             value = plain_kind(self).__getitem__(self, index)
-        lend_element(self, value, index)
+        if not is_scalar(<PyObject*> value):
+            lend_part(tracking_log(self), as_index(index), value, True)
         return value
 
     def __iter__(self):

@@ -99,6 +99,7 @@ cdef class JournaledHandler:
         if journal.failure is not None:
             raise journal.failure
         journal.untrack()
+        journal.close_loans()
         if journal.assigned or journal.keyspaces or journal.first.tracker.fetched is not None:
             review = Review(self.checker)
         changes += journal.review_keys(journal.first, review)

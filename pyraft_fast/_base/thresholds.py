@@ -74,6 +74,7 @@ class Thresholds(ReplicatedThresholds):
     # Commands.
     read_copy_values_max = 256  # outside a write, a larger value is copied part by part
     shallow_copy_entries_max = 1024  # and the copy of a larger dict begins without its entries
+    open_loans_max = 4  # the records of a large container that a loop may hold at little cost
     lrem_moves_per_element_max = 16  # beyond that, LREM rebuilds the list
     random_rank_share = 100  # to draw more than one member in so many, ZRANDMEMBER lists all
     geo_nearest_share = 20  # to find more than one place in so many, a search scans them all

@@ -12,6 +12,7 @@ from pyraft_fast.errors import CommandError, ReplyError, TryAgain
 from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
 from tests.unit.handlers.journaled import Node
+from tests.unit.handlers.running import read as read_handler
 
 SIZES = [3, 2000]
 FAIL = "; 1 / 0"
@@ -152,6 +153,20 @@ def test_a_part_that_a_command_has_put_into_another_container_is_restored(node, 
     fail(node, statements)
 
 
+@pytest.mark.parametrize("run", [Node.write, read_handler])
+@pytest.mark.allocations
+def test_a_loop_keeps_no_copy_of_each_record(node, run):
+    count = 20_000
+    fill(node, count)
+    tracemalloc.start()
+    try:
+        run(node, lambda node, words: sum(len(user) for user in node.data["users"].values()))
+        peak_bytes = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 200 * count  # a write notes each address
+
+
 def test_a_large_container_that_a_reader_holds_is_not_copied(node):
     fill(node, 2000)
     held = node.data["users"]
@@ -197,6 +212,37 @@ def test_the_outcome_shows_every_change_and_no_read(count):
     outcomes = [*map(outcome, changes)]
     assert len(set(outcomes)) == len(changes)
     assert [outcome(f"list(users.items()), list(jobs); {one}") for one in changes] == outcomes
+
+
+@pytest.mark.parametrize(
+    "statements",
+    [
+        "[n % 7 or user['cart'].append(n) for n, user in users.items()]",
+        "[user.update(old=True) for user in [users[n] for n in users][::3]]",
+        "[cart.clear() for cart in [user['cart'] for user in users.values()][::3]]",
+        "[n % 7 or users.update({n: users[n + 1]}) for n in range(90) if users[n]]",
+        "[users.pop(n)['cart'].clear() for n in range(90) if users[n] and n % 3]",
+        "[job[0] % 7 or job.append(1) for job in jobs]",
+        "[jobs[n][0] % 7 or jobs.insert(0, jobs[n]) for n in range(90)]",
+        "[jobs[-n].append(n) for n in range(70) if jobs[n][0] % 7 == 0 and jobs.pop(0)]",
+        "[job.clear() for job in jobs.copy()]; [user.clear() for user in users.copy().values()]",
+        "node.call('tset', 'tree/a', 'b', 1); users[1].clear()",
+    ],
+)
+def test_a_loop_does_the_same_however_many_records_keep_their_logs(statements):
+    def result(open_loans_max):
+        node = Node()
+        fill(node, 100)
+        node.run("tmk", "tree")
+        node.run("tmk", "tree/a")
+        loops = "users, jobs = data['users'], data['jobs']; any(map(callable, users.values())); "
+        with using({"open_loans_max": open_loans_max}):
+            fail(node, loops + statements)
+            node.write(loops + statements)
+        node.check_unshared()
+        return node.state(), node.store.outcome.take()[0]
+
+    assert result(1) == result(4) == result(10**9)
 
 
 def test_fields_expire_after_their_hash_has_come_back(node):

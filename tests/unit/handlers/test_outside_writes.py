@@ -26,6 +26,7 @@ from tests.unit.handlers.running import NOT_COMPARED, read
 SIZES = {
     "whole": {},
     "shallow": {"read_copy_values_max": 1},
+    "one at a time": {"read_copy_values_max": 1, "open_loans_max": 1},
     "unfilled": {"read_copy_values_max": 1, "shallow_copy_entries_max": 1, "plain_list_max": 2},
 }
 VALUES = {
@@ -67,6 +68,8 @@ d["jobs"].sort(key=lambda job: -job.pop("id"))
 d["jobs"].__delitem__(slice(1, 3))
 d["jobs"].__iadd__([1])
 [job.clear() for job in d["jobs"]]
+[log.clear() for log in [job["log"] for job in d["jobs"]]]
+[job["log"].append(1) for job in d["jobs"]]
 ([] + d["jobs"])[0].clear()
 sorted(d["jobs"], key=len)[0].clear()
 [value.clear() for value in d.values()]
