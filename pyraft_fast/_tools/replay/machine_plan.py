@@ -22,6 +22,8 @@ from pyraft_fast.machines._versions.stores import size_of
 from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict
 
 ITEM_BYTES: Final = 130  # that an item takes in a spare store, beside its key and its value
+REWRITTEN: Final = Fate.CONVERTED, Fate.MIGRATED
+GONE: Final = Fate.DELETED, Fate.UNREAD
 
 
 class Row(NamedTuple):
@@ -77,9 +79,10 @@ class MachinePlan:
                 fields.add(field)
         tallies: dict[str, Tally] = {}
         for field in sorted(name for name in fields if name.isidentifier()):
-            found = self._survey(field, stores)
+            is_rewritten = field in verdicts and verdicts[field].fate in REWRITTEN
+            found = self._survey(field, stores, None if is_rewritten else _shown_paths(verdicts))
             tallies |= found
-            if field in verdicts and verdicts[field].fate in (Fate.CONVERTED, Fate.MIGRATED):
+            if is_rewritten:
                 verdicts |= self._rewritten_paths(field, verdicts, found)
         verdicts |= _unset_beside_removed(verdicts, tallies)
         self.costs = [*self._refused_calls(), *self._rewrites(stores)]
@@ -137,7 +140,7 @@ class MachinePlan:
         fields = self._transition.release.schema
         return {one for one in fields if stored_in(stores, one) != stored_in(self._old_stores, one)}
 
-    def _survey(self, field: str, stores: Mapping[Any, Mapping[str, Any]]) -> dict[str, Tally]:
+    def _survey(self, field: str, stores: Mapping[Any, Mapping[str, Any]], paths: set[str] | None) -> dict[str, Tally]:
         release, entry = self._transition.release, self._transition.old_entry
         converter = self._transition.converters.get(field)
         source = converter.source if converter else field
@@ -153,18 +156,18 @@ class MachinePlan:
         # A single value that no write has assigned reads as its default.
         old_default = unpackb(entry.defaults[source]) if source in entry.defaults else None
         new_default = release.machine._fields.defaults.get(field)
-        old = FieldData(
-            old_type, items_in(self._old_stores, source, TABLE in old_type, old_default)
-        )
-        new = FieldData(new_type, items_in(stores, field, TABLE in new_type, new_default))
+        old_items = items_in(self._old_stores, source, TABLE in old_type, old_default)
+        new_items = items_in(stores, field, TABLE in new_type, new_default)
+        old = FieldData(field, old_type, old_items, paths)
+        new = FieldData(field, new_type, new_items, paths)
 
         start = field + "[]" * (TABLE in new_type)
         constants = release.description.defaults.get(field, {})
         defaults = {start + path: decode(default) for path, default in constants.items()}
         if new_default is not None:
-            values = FieldData(new_type, {field: new_default}).values_of(field, field)
+            values = FieldData(field, new_type, {field: new_default}).values_of(field)
             defaults[field] = values[field][0]
-        return survey(field, old, new, defaults, self._public_paths(field), self._progress)
+        return survey(old, new, defaults, self._public_paths(field), self._progress)
 
     def _rewritten_paths(
         self, field: str, verdicts: Mapping[str, Verdict], tallies: Mapping[str, Tally]
@@ -207,7 +210,7 @@ class MachinePlan:
             return Row(verdict, tally.after, f"stays {tally.new_example}")
         if verdict.reasons and verdict.severity is Severity.NONE:
             return Row(verdict, tally.before, ", ".join(verdict.reasons))
-        if verdict.fate in (Fate.CONVERTED, Fate.MIGRATED):
+        if verdict.fate in REWRITTEN:
             return self._rewritten(verdict, tally)
         return _counted(verdict, tally.before, tally.old_example)
 
@@ -270,17 +273,30 @@ class MachinePlan:
         }
 
 
+def _shown_paths(verdicts: Mapping[str, Verdict]) -> set[str]:
+    """The paths whose values may appear in the table."""
+    changed = {path for path, verdict in verdicts.items() if verdict.fate is not Fate.KEPT}
+    return changed | _beside_removed(verdicts)
+
+
+def _beside_removed(verdicts: Mapping[str, Verdict]) -> set[str]:
+    """The paths of the kept fields in records that have lost one."""
+    records = {path.rpartition(".")[0] for path in verdicts if verdicts[path].fate in GONE}
+    return {
+        path
+        for path, verdict in verdicts.items()
+        if "." in path and path.rpartition(".")[0] in records and verdict.fate is Fate.KEPT
+    }
+
+
 def _unset_beside_removed(
     verdicts: Mapping[str, Verdict], tallies: Mapping[str, Tally]
 ) -> dict[str, Verdict]:
     """Point out the fields that may be meant to replace a removed one, and were never filled."""
-    gone = (Fate.DELETED, Fate.UNREAD)
-    records = {path.rpartition(".")[0] for path in verdicts if verdicts[path].fate in gone}
     return {
         path: Verdict(path, Fate.EMPTY)
-        for path, tally in tallies.items()
-        if "." in path and path.rpartition(".")[0] in records and 0 < tally.unset == tally.after
-        if path in verdicts and verdicts[path].fate is Fate.KEPT
+        for path in _beside_removed(verdicts) & tallies.keys()
+        if 0 < tallies[path].unset == tallies[path].after
     }
 
 

@@ -29,7 +29,6 @@ class Tally:
 
 
 def survey(
-    field: str,
     old: FieldData,
     new: FieldData,
     defaults: Mapping[str, Any],
@@ -48,8 +47,8 @@ def survey(
         text = _example(values[0], path in public)
         return text if len(text) <= EXAMPLE_CHARS_MAX else f"{text[:EXAMPLE_CHARS_MAX]}…"
 
-    for name in counted({**old.items, **new.items}, f"comparing {field}", progress):
-        before, after = old.values_of(field, name), new.values_of(field, name)
+    for name in counted({**old.items, **new.items}, f"comparing {new.field}", progress):
+        before, after = old.values_of(name), new.values_of(name)
         for path in {**before, **after}:
             tally = tallies[path]
             if path in before:
@@ -57,12 +56,11 @@ def survey(
                 tally.old_example = tally.old_example or shown(name, path, before[path])
             if path in after:
                 tally.after += 1
-                tally.unset += all(value is None for value in after[path])
+                tally.unset += after[path].count(None) == len(after[path])
                 tally.new_example = tally.new_example or shown(name, path, after[path])
             if path not in before:
-                tally.is_filled |= path not in defaults or any(
-                    value != defaults[path] for value in after[path]
-                )
+                if path not in defaults or after[path].count(defaults[path]) < len(after[path]):
+                    tally.is_filled = True
             elif path not in after:
                 tally.lost += 1
             # `==` would miss a change from 1 to 1.0, and see one in every NaN.

@@ -92,17 +92,18 @@ def _complete(view: StoreView, name: str, stored: Any, only_generated: bool) -> 
     notes = noting()
     # If a later release has changed "EUR" to "USD", old accounts must still get the first default.
     completed = view.with_first_defaults(name, stored)
-    form.fetch(completed, notes)
+    value = form.fetch(completed, notes)
     if only_generated and not notes.lacks_generated:
         return stored
 
-    # `rewritten` adds the defaults by decoding and encoding the value. We skip that if an enum's
+    # Encoding the value adds the defaults, and `rewritten` also keeps what the class lacks. We skip that if an enum's
     # `_missing_` has stood in for another release's member, which encoding would overwrite. A
     # default that does not fit its type, as in `phone: str = None`, makes the result unreadable, so
     # we discard such a result.
     if notes.lacks_default and not notes.has_fallback:
-        with_defaults = rewritten(form, completed)
-        if form.can_fetch(with_defaults):
+        if not (notes.has_unknown or form.traits.has_two_formats):
+            completed = form.with_defaults(completed, value)
+        elif form.can_fetch(with_defaults := rewritten(form, completed)):
             completed = with_defaults
     # A dropped field shows up as unknown, except in an open model: one that allows extra fields.
     if (notes.has_unknown or form.has_open_models) and not only_generated:

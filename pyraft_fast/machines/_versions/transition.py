@@ -123,8 +123,8 @@ class Transition:
         default = self.release.description.defaults.get(field, {}).get(path.removeprefix(start))
         changes = self.release.view_of(field).changes
         stored = {name: changes[name] for name in written if changes.get(name) is not None}
-        data = FieldData(self.release.schema[field], stored)
-        values = (value for name in stored for value in data.values_of(field, name).get(path, ()))
+        data = FieldData(field, self.release.schema[field], stored, [path])
+        values = (value for name in stored for value in data.values_of(name).get(path, ()))
         return any(default is None or value != decode(default) for value in values)
 
     def is_replaced(self, field: str) -> bool:

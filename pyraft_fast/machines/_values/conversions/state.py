@@ -168,8 +168,10 @@ class StateConversions(BaseConversions):
             return stored
         purpose = noting()
         value = self.fetch(stored, purpose)
-        if not purpose.lacks_default:
-            return stored
+        return self.with_defaults(stored, value, encoding) if purpose.lacks_default else stored
+
+    def with_defaults(self, stored: Any, value: Any, encoding: Purpose = ENCODE) -> Any:
+        """Like `completed`, for a `value` that was fetched from `stored` and has got a default."""
         completed = self._to_bytes(value, encoding)
         # A default that does not fit its type would make the stored value unreadable.
         return completed if self.can_fetch(completed) else stored
