@@ -140,7 +140,9 @@ class MachinePlan:
         fields = self._transition.release.schema
         return {one for one in fields if stored_in(stores, one) != stored_in(self._old_stores, one)}
 
-    def _survey(self, field: str, stores: Mapping[Any, Mapping[str, Any]], paths: set[str] | None) -> dict[str, Tally]:
+    def _survey(
+        self, field: str, stores: Mapping[Any, Mapping[str, Any]], paths: set[str] | None
+    ) -> dict[str, Tally]:
         release, entry = self._transition.release, self._transition.old_entry
         converter = self._transition.converters.get(field)
         source = converter.source if converter else field

@@ -63,10 +63,11 @@ class Comparison:
 
     `differences` lists the inner values that have changed. `attributes` has the attributes of the
     records in `given` that are not fields. `conversions` has the pairs of classes of which one
-    became the other.
+    became the other. With `items_max`, only the first items of each container are compared.
     """
 
-    def __init__(self, given: Any, back: Any) -> None:
+    def __init__(self, given: Any, back: Any, items_max: int | None = None) -> None:
+        self._items_max = items_max
         self.differences: list[Difference] = []
         self.attributes: dict[Owner, list[Any]] = {}
         self.conversions: set[tuple[type, type]] = set()  # of classes, even if nothing is lost
@@ -229,7 +230,7 @@ class Comparison:
         # with `Stored(missing=...)`.
         if self._fields and len(back) > len(given):
             self._note(Change.VALUE, owner, given, back)
-        for key, item in given.items():
+        for key, item in itertools.islice(given.items(), self._items_max):
             if key in back:
                 self._compare(item, back[key], owner)
             else:
@@ -241,7 +242,7 @@ class Comparison:
         if len(given) != len(back):
             self._note(Change.VALUE, owner, given, back)
             return
-        for item, other in _pairs(given, back):
+        for item, other in itertools.islice(_pairs(given, back), self._items_max):
             self._compare(item, other, owner)
 
     def _compare_scalars(self, given: Any, back: Any, owner: Owner) -> None:

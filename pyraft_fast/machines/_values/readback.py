@@ -23,6 +23,7 @@ from pyraft_fast.machines._values.losses import ZONE_ADVICE
 # prime, so that a regular pattern of calls does not always skip the same kind of value.
 FIRST_VALUES: Final = 64
 SAMPLE_STRIDE: Final = 509
+SAMPLE_ITEMS_MAX: Final = 100  # of each container; comparing a record costs more than sending it
 # The classes as which a value usually comes back if its own type is not declared, as in `Any`.
 PLAIN: Final = (list, dict, str, int)
 
@@ -48,9 +49,10 @@ class ReadBack:
 
     def check(self, value: Any, read: Callable[[Any], Any], encoded: Any) -> None:
         """Compare an answer with `read(encoded)`, and warn about the differences."""
+        items_max = None if self.checks_all else SAMPLE_ITEMS_MAX
         # The caller reports an answer that cannot be read. A program's `__eq__` may raise too.
         with suppress(Exception):
-            for difference in Comparison(value, read(encoded)).differences:
+            for difference in Comparison(value, read(encoded), items_max).differences:
                 if not self._is_expected(difference):
                     self._warn(difference)
 

@@ -96,10 +96,10 @@ def _complete(view: StoreView, name: str, stored: Any, only_generated: bool) -> 
     if only_generated and not notes.lacks_generated:
         return stored
 
-    # Encoding the value adds the defaults, and `rewritten` also keeps what the class lacks. We skip that if an enum's
-    # `_missing_` has stood in for another release's member, which encoding would overwrite. A
-    # default that does not fit its type, as in `phone: str = None`, makes the result unreadable, so
-    # we discard such a result.
+    # Encoding the value adds the defaults, and `rewritten` also keeps what the class lacks. We skip
+    # that if an enum's `_missing_` has stood in for another release's member, which encoding would
+    # overwrite. A default that does not fit its type, as in `phone: str = None`, makes the result
+    # unreadable, so we discard such a result.
     if notes.lacks_default and not notes.has_fallback:
         if not (notes.has_unknown or form.traits.has_two_formats):
             completed = form.with_defaults(completed, value)

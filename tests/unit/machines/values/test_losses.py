@@ -17,7 +17,12 @@ from pydantic_core import core_schema
 
 from pyraft_fast import Index
 from pyraft_fast.machines._refusal import refusal_of_machines
-from pyraft_fast.machines._values.readback import FIRST_VALUES, SAMPLE_STRIDE, ReadBack
+from pyraft_fast.machines._values.readback import (
+    FIRST_VALUES,
+    SAMPLE_ITEMS_MAX,
+    SAMPLE_STRIDE,
+    ReadBack,
+)
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, model, replaying, sent, stored
@@ -288,6 +293,13 @@ def test_an_index_that_sorts_times_as_text_is_refused(kind: Any) -> None:
     row = make_dataclass("Run", [("start", kind)])
     made = machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")})
     assert ("M.by_start would sort" in refusal_of_machines([made])) == (kind is Moment)
+
+
+@pytest.mark.parametrize("checks_all", [False, True])
+def test_production_checks_only_the_start_of_a_long_answer(caplog, monkeypatch, checks_all) -> None:
+    monkeypatch.setattr(ReadBack, "checks_all", checks_all)
+    form_of(Any).reply([1] * SAMPLE_ITEMS_MAX + [Decimal(1)], True)
+    assert len(caplog.messages) == checks_all
 
 
 @pytest.mark.parametrize("is_test", [False, True])
