@@ -131,7 +131,7 @@ def test_a_browser_gets_changes_and_does_not_keep_the_server_running(reader: Rea
     reader.stack.callback(server.kill)
 
     def add(id: str, customer: str) -> None:
-        reader.run(f"curl -X POST '127.0.0.1:{port}/likes/?id={id}&customer={customer}'")
+        reader.run(f"curl -X POST '127.0.0.1:{port}/likes/?id={id}&customer={customer}&cents=5'")
 
     def connect_browser(headers: dict[str, str]) -> Iterator[tuple[list[str], bool, str]]:
         browser = http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_SECONDS)

@@ -133,7 +133,7 @@ def test_old_orders_move_to_a_warehouse_with_their_last_change() -> None:
     retire = define("background.md", "def retire", Shop=shop["Shop"], **names)["retire"]
     with closing(Cluster(shop["Shop"], nodes=1)) as cluster:
         for id in range(3):
-            cluster[shop["Shop"]].add(str(id), "ann")
+            cluster[shop["Shop"]].add(str(id), "ann", 100)
             cluster.pass_time(timedelta(days=40))
         with pytest.raises(Enough):
             asyncio.run(retire(cluster.node, 1))
