@@ -57,30 +57,21 @@ def open_snapshot[M: Machine](
     For a folder, the options mean what they do for `pyraft-fast restore`. Its warnings go to
     our logger.
     """
-    with snapshot_file(os.fspath(source), until, program, accept_changes) as path:
-        copy = read_copy(path, machine, others)
+    with ExitStack() as stack:
+        path = restored_in(os.fspath(source))
+        if os.path.isdir(path):
+            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="pyraft-fast-"))
+            path = _restore(path, folder, until, program, accept_changes)
+        elif until is not None:
+            raise ConfigError(f"{path} is one moment; `until` needs an archive or a node's folder")
+        copy = read_copy(stack.enter_context(unpacked(path)), machine, others)
 
     # The copy is in memory, so any temporary files are gone before the caller's block begins.
     with copy as found:
         yield found
 
 
-@contextmanager
-def snapshot_file(
-    source: str, until: datetime | None, program: str | None, accepts_changes: bool = False
-) -> Iterator[str]:
-    """The path of a plain snapshot with the data of a backup, an archive or a node's folder."""
-    with ExitStack() as stack:
-        path = _restored_in(source)
-        if os.path.isdir(path):
-            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="pyraft-fast-"))
-            path = _restore(path, folder, until, program, accepts_changes)
-        elif until is not None:
-            raise ConfigError(f"{path} is one moment; `until` needs an archive or a node's folder")
-        yield stack.enter_context(unpacked(path))
-
-
-def _restored_in(path: str) -> str:
+def restored_in(path: str) -> str:
     """The snapshot in a folder that `restore` has made and no node has used yet, or else `path`."""
     listed = os.listdir(path) if os.path.isdir(path) else []
     restored = [nid for nid in restored_nids(listed) if restored_fingerprint(path, nid)]

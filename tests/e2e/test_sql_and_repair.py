@@ -12,7 +12,7 @@ import pytest
 import redis
 from pydantic import SecretStr
 
-from pyraft_fast import Index, Machine, Node, RaftNode, write
+from pyraft_fast import Index, Machine, Node, RaftNode, Table, write
 from tests import ROOT
 from tests.e2e.cluster import connect, free_port
 from tests.e2e.command_line import command
@@ -25,13 +25,19 @@ class Order:
 
 
 class Shop(Machine):
-    orders: dict[int, Order]
+    orders: Table[int, Order]
     by_code: Index[Order] = Index("orders", "code", unique=True)
     pins: dict[str, SecretStr]
 
     @write
     def add(self, id: int, code: str) -> None:
         self.orders[id] = Order(code)
+
+    @write
+    def hold(self, id: int, seconds: float | None) -> float | None:
+        left = self.orders.seconds_left(id)
+        self.orders.expire(id, seconds)
+        return left
 
 
 @pytest.fixture
@@ -80,6 +86,15 @@ def test_repairs_reach_the_feed_and_the_log_without_their_secrets(
         ["set", "pins", "ann", "(redacted)"],
     ]
     assert ["copy", "orders", "1", {"code": "a"}] in listed
+
+
+def test_an_item_from_a_restored_folder_keeps_its_deadline(node: RaftNode, tmp_path: Path) -> None:
+    node.sync[Shop].hold(1, 1000)
+    assert command("backup", node.addr, tmp_path / "b")[0] == 0
+    assert command("restore", tmp_path / "b", "-i", 1, "--dir", tmp_path / "new")[0] == 0
+    assert repair(node, "delete", "shop", "orders", 1)[0] == 0
+    assert repair(node, "copy", "shop", "orders", "--from", tmp_path / "new")[0] == 0
+    assert 900 < (node.sync[Shop].hold(1, None) or 0) < 1000
 
 
 def test_only_an_admin_with_the_machines_key_may_repair(node: RaftNode, tmp_path: Path) -> None:

@@ -4,14 +4,15 @@ import argparse
 import os
 import re
 import sys
+import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import unpackb
-from pyraft_fast._calling.snapshots import read_stores, snapshot_file, spooled
+from pyraft_fast._calling.snapshots import read_stores, restored_in, spooled
 from pyraft_fast._output.progress import ProgressLine
+from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.kinds import SPARE
 from pyraft_fast._store.store import Store
@@ -21,7 +22,8 @@ from pyraft_fast._tools.data.connection_flags import (
     explained,
     with_hosts,
 )
-from pyraft_fast._tools.data.timeline import TIME_HELP, read_time
+from pyraft_fast._tools.data.rewind import NEVER, find_moment, write_moment
+from pyraft_fast._tools.data.timeline import TIME_HELP, open_history, read_time
 from pyraft_fast.client import Client
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.errors import ConfigError, StorageError
@@ -43,6 +45,7 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
         help=f"a folder's data before a time, {TIME_HELP}",
     )
     add("--program", metavar="FILE", help="your program, if a folder's log needs its handlers")
+    add("-i", dest="nid", metavar="ID", help="node id, if a folder has several nodes")
 
 
 @contextmanager
@@ -73,15 +76,19 @@ def machines_in(store: Store) -> dict[str, StoredMachine]:
 
 @contextmanager
 def _snapshot_of(source: str | None, args: argparse.Namespace) -> Iterator[str]:
-    is_address = source is None or (ADDRESS.fullmatch(source) and not os.path.exists(source))
-    if source is not None and not is_address:
-        until = None if args.until is None else datetime.fromtimestamp(args.until / 1000, UTC)
-        with snapshot_file(source, until, args.program) as path:
-            yield path
+    path = restored_in(source or "")
+    if os.path.isdir(path):
+        with tempfile.TemporaryDirectory(prefix="pyraft-fast-") as folder:
+            yield _replayed(path, args, os.path.join(folder, "snapshot"))
         return
 
     if args.until is not None or args.program:
         raise ConfigError("--until and --program need a node's folder or an archive")
+    if path and (os.path.exists(path) or not ADDRESS.fullmatch(path)):
+        with unpacked(path) as plain:
+            yield plain
+        return
+
     with (
         explained(BACKUP_RULES),
         connected(source, args) as client,
@@ -90,6 +97,19 @@ def _snapshot_of(source: str | None, args: argparse.Namespace) -> Iterator[str]:
     ):
         progress.clear()
         yield path
+
+
+def _replayed(folder: str, args: argparse.Namespace, path: str) -> str:
+    """Write a folder's data to the snapshot `path`, and return that."""
+    history = open_history(folder, args.nid)
+    try:
+        moment = find_moment(history, NEVER, NEVER if args.until is None else args.until)
+    finally:
+        sys.stderr.writelines(f"warning: {text}\n" for text in history.warnings)
+    with ProgressLine(sys.stderr) as progress:
+        progress.show(f"replaying {folder}")
+        write_moment(history, moment, args.program, False, path)
+    return path
 
 
 def in_order(names: Iterable[str], declared: list[str]) -> list[str]:
