@@ -69,7 +69,8 @@ class Evolution:
 
     def compare(self, where: str, old: Type, new: Type) -> None:
         """Compare two types, whatever their values are stored in."""
-        self._compare(where, *aligned(old, new))
+        if old != new:  # a node compares all its types every second
+            self._compare(where, *aligned(old, new))
 
     def _compare(self, where: str, old: Type, new: Type) -> None:
         """Compare the types at the path `where`, and then their parts."""
