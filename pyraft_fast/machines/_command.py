@@ -52,6 +52,7 @@ class MachineCommand:
         self._lineage = lineage
         self._executor = executor
         self._transaction = lineage.transaction
+        self._changing_index = -1  # the applied index at which a dry run has last found changes
         self._methods = {
             version: release.methods[name]
             for version, release in lineage.releases.items()
@@ -202,7 +203,8 @@ class MachineCommand:
         # `executor.idle` names the writes whose last call changed nothing. The executor updates it
         # from the results in the log.
         is_worth_trying = method.is_idle and self._name in self._executor.idle
-        if not (method.waits or is_worth_trying):
+        index = self._transaction.store.version
+        if not (method.waits or is_worth_trying) or index == self._changing_index:
             return NotImplemented
 
         # The method must see its arguments as they would come out of the log.
@@ -216,8 +218,10 @@ class MachineCommand:
         # brought down a node, it returns NotImplemented without trying it.
         answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
 
-        # This call changes something, so stop trying until one changes nothing again. If we waited
-        # for its result, all calls that are queued behind it would run twice too.
+        # This call changes something, so stop trying until one changes nothing again, or for a write
+        # that waits, until the next entry. Otherwise all calls that are queued behind it would run
+        # twice too, and each would repeat work that the first one does for all.
         if answer is NotImplemented:
             self._executor.idle.discard(self._name)
+            self._changing_index = index
         return answer

@@ -175,6 +175,27 @@ def test_a_job_that_arrives_in_the_last_moment_is_answered_or_stays(ending: str)
         assert outcomes == {True, False}
 
 
+def test_calls_that_arrive_together_share_one_dry_run() -> None:
+    runs = []
+
+    class Tickets(Machine):
+        issued: int = 0
+
+        @write(waits=True)
+        def take(self) -> int:
+            runs.append(self.issued)
+            self.issued += 1
+            return self.issued
+
+    with Cluster(machines=[Tickets]) as cluster:
+        clients = [cluster.client(cluster.leader()) for _ in range(20)]
+        clients[0].call("tickets.take")
+        runs.clear()
+        replies = [client.send("tickets.take") for client in clients]
+        assert sorted(reply.result() for reply in replies) == [*range(2, 22)]
+        assert len(runs) < 25
+
+
 @pytest.mark.from_source
 def test_a_client_that_was_refused_and_left_does_not_hold_up_the_next(cluster, monkeypatch):
     node = cluster.follower()
