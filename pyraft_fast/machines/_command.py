@@ -218,9 +218,9 @@ class MachineCommand:
         # brought down a node, it returns NotImplemented without trying it.
         answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
 
-        # This call changes something, so stop trying until one changes nothing again, or for a write
-        # that waits, until the next entry. Otherwise all calls that are queued behind it would run
-        # twice too, and each would repeat work that the first one does for all.
+        # This call changes something, so stop trying until one changes nothing again, or for a
+        # write that waits, until the next entry. Otherwise all calls that are queued behind it
+        # would run twice too, and each would repeat work that the first one does for all.
         if answer is NotImplemented:
             self._executor.idle.discard(self._name)
             self._changing_index = index
