@@ -97,6 +97,15 @@ def test_an_item_from_a_restored_folder_keeps_its_deadline(node: RaftNode, tmp_p
     assert 900 < (node.sync[Shop].hold(1, None) or 0) < 1000
 
 
+def test_a_repair_is_sent_so_that_a_retry_cannot_repeat_it(node: RaftNode, tmp_path: Path) -> None:
+    assert repair(node, "delete", "shop", "orders", 1)[0] == 0
+    _, dumped = command("dump", *(tmp_path / "n1").glob("*.wal"))
+    (line,) = [
+        line for line in dumped.lower().splitlines() if "repair-items" in line and "delete" in line
+    ]
+    assert "raft.once" in line
+
+
 def test_only_an_admin_with_the_machines_key_may_repair(node: RaftNode, tmp_path: Path) -> None:
     (tmp_path / "password").write_text("pw")
     login = "--user", "u", "--password-file", tmp_path / "password"

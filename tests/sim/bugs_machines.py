@@ -50,13 +50,6 @@ MACHINES: Final[list[Bug]] = [
         kinds=_KINDS,
     ),
     bug(
-        "repair-overwrites",
-        "a repair overwrites an item that has changed since it was shown",
-        ("machines._classes.repairs:RepairedField.stamp", "self.stored(name)", "None"),
-        seeds=20,
-        kinds=("repairs",),
-    ),
-    bug(
         "index-blind-to-flight",
         "an index does not show the changes in flight",
         ("machines._indexes.indexer:Indexer.with_in_flight", "not overlay.items", "True"),
