@@ -238,9 +238,9 @@ class EncodedStore(WriteSet):
         self.touched(self.changes)
 
     def _update_views(self, names: Any) -> None:
-        journal = self.store.journal
         for derived in self.derived_views:
             derived.update(names)
+            journal = self.store.journal
             if journal.is_open:
                 journal.on_undo(derived.update, list(names))
 

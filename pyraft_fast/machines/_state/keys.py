@@ -38,7 +38,7 @@ class KeyedView(StoreView):
         super().__init__(store_name, transaction)
         self.key_form = key_form
         self.has_str_keys = key_form.kind is str  # the keys are their own names
-        self.may_change_keys = _may_change_keys(key_form)
+        self.may_change_keys = not self.has_str_keys and _may_change_keys(key_form)
         # If equal keys can have different names, this finds the name that is in use.
         self.spellings = Spellings(self) if has_several_spellings(key_form) else None
 

@@ -37,6 +37,7 @@ SHALLOW_BYTES_MAX: Final = 500  # too short to be nested deeply, as each contain
 # A value must still decode inside this many more containers, since the command that loads it
 # may be deeper in Python's stack than the one that stored it.
 SPARE_DEPTH: Final = 100
+UNREAD_NOTES: Final = ENCODE.noting()  # nobody reads its notes, so all threads can share it
 
 
 class StateConversions(BaseConversions):
@@ -153,7 +154,7 @@ class StateConversions(BaseConversions):
     def can_fetch(self, stored: Any) -> bool:
         """Whether stored data can be read. A wrong default, as in `phone: str = None`, cannot."""
         try:
-            self.fetch(stored, noting())
+            self.fetch(stored, UNREAD_NOTES)
         except msgspec.ValidationError:
             return False
         return True
