@@ -3,6 +3,7 @@ cimport cython
 from pyraft_fast._native._index cimport (
     Cutter, SortedEntries, entry_end, integer_end, integers_order, key_order, uuid_order
 )
+from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._indexes.field_reader cimport FieldReader
 from pyraft_fast.machines._indexes.layers cimport Layer
 from pyraft_fast.machines._state.tables cimport StoredDict
@@ -16,13 +17,16 @@ cdef class CommittedIndexes(DerivedView):
     cdef list _cutters, _sorted
     cdef bint _has_int_keys, _has_uuid_keys
     cdef Py_ssize_t _int_tuple_length
-    cdef public dict _indexed
-    cdef dict _saved_parts
+    cdef dict _indexed, _saved_parts
+    cdef bint _is_collecting
     cdef set _incomplete
     cdef list _layers
 
-    @cython.locals(indexed=dict, table=StoredDict, layer=Layer)
+    cpdef note_old(self, str name, stored)
+    @cython.locals(indexed=dict, table=StoredDict)
     cpdef _refresh(self, names)
+    @cython.locals(layer=Layer)
+    cdef _change(self, str name, old, new)
     @cython.locals(at=Py_ssize_t, cutter=Cutter, sorted_entries=SortedEntries)
     cdef bint _add_undecoded(self, str name, stored) except -1
     cdef bint _has_same_fields(self, str name, old, new) except -1
@@ -33,6 +37,7 @@ cdef class CommittedIndexes(DerivedView):
     cdef _forget(self, str name, stored)
     @cython.locals(reader=FieldReader)
     cdef _read_new(self, str name, stored)
+    cdef _indexed_value(self, str name)
     cpdef part_of_stored(self, str name, stored)
     cpdef committed_part(self, str name)
     cpdef bytes end_of(self, str name)

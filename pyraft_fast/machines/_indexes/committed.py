@@ -1,7 +1,8 @@
 """Builds a table's indexes from its committed items, and keeps them up to date.
 
-To remove an item's old entries, we compute them again from its old stored value, to which we keep a
-reference. The `reader` gives a value's indexed part, and `...` stands for no part at all.
+To remove an item's old entries, we compute them again from the value that they were made from. That
+is the one in the store, unless `_indexed` has another. The `reader` gives a value's indexed part,
+and `...` stands for no part at all.
 
 An unreadable item or a failing property must not keep a log entry from being applied. So we only
 note those here, and the commands that depend on them get the error.
@@ -22,6 +23,7 @@ from pyraft_fast._native._index import (
     key_order,
     uuid_order,
 )
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.machines._indexes.entries import Entries
 from pyraft_fast.machines._indexes.field_reader import FieldReader
 from pyraft_fast.machines._indexes.layers import Layer
@@ -50,7 +52,10 @@ class CommittedIndexes(DerivedView):
         self._has_int_keys = table.key_form.kind is int
         self._has_uuid_keys = table.key_form.kind is UUID
 
-        self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
+        # The values that entries were made from, with None for no entries. An item is here while it
+        # changes, if it has a saved part, or if a conversion or a default has replaced its value.
+        self._indexed: dict[str, Any] = {}
+        self._is_collecting = False  # the build adds each item, whatever its old value was
         # The indexed parts that might come out differently if they were decoded again, as with a
         # generated default or a property. Without them we could not find the entries to remove.
         self._saved_parts: dict[str, Any] = {}
@@ -81,6 +86,7 @@ class CommittedIndexes(DerivedView):
         self.is_ready = False
         self._layers = []
         self._indexed = {}
+        self._is_collecting = False
         self._saved_parts = {}
         self._incomplete = set()
 
@@ -92,42 +98,50 @@ class CommittedIndexes(DerivedView):
         """
         for index in self.indexes:
             index.sorted.defer()
+        self._is_collecting = True
         yield from super()._build(names)
+        self._is_collecting = False
         for index in self.indexes:
             while index.sorted.merge(SORTED_PER_ITEM * thresholds.index_step_items):
                 yield
+
+    def note_old(self, name: str, stored: Any) -> None:
+        """Keep the value that an item's entries were made from, until `update` replaces them."""
+        if self._is_started:
+            self._indexed.setdefault(name, stored)
 
     def _refresh(self, names: Collection[str]) -> None:
         """Replace the entries of these items by those of the values that are now in the store."""
         indexed = self._indexed
         table = self.table
         if len(names) > 2:
-            # Prefetch the items' slots in both dicts.
-            warm_names(indexed, names)
-            warm_names(table.data, names)
+            warm_names(table.data, names)  # only prefetches memory, for speed
 
         for name in names:
-            old = indexed.get(name)
-            new = table.committed_value(name)
-            if old is new:
-                continue
-
-            # A layer shows the changes in flight, as differences from the stored entries, which are
-            # about to change. The names in its `unseen` are worked out again before the next query.
-            for layer in self._layers:
-                if name in layer.items:
-                    layer.unseen.add(name)
-
-            if old is None:
-                is_done = self._add_undecoded(name, new)
-            else:
-                is_done = self._has_same_fields(name, old, new)
-            if not is_done:
-                self._replace_entries(name, old, new)
-            if new is None:
-                del indexed[name]
-            else:
+            stored = get_untracked(table.data, name)
+            old = None if self._is_collecting else indexed.get(name, stored)
+            new = table.as_committed(name, stored)
+            if old is not new:
+                self._change(name, old, new)
+            if new is not stored or (self._saved_parts and name in self._saved_parts):
                 indexed[name] = new
+            elif indexed:
+                indexed.pop(name, None)
+
+    def _change(self, name: str, old: Any, new: Any) -> None:
+        """Follow an item from one value to another, in the quickest way that applies."""
+        # A layer shows the changes in flight, as differences from the stored entries, which are
+        # about to change. The names in its `unseen` are worked out again before the next query.
+        for layer in self._layers:
+            if name in layer.items:
+                layer.unseen.add(name)
+
+        if old is None:
+            is_done = self._add_undecoded(name, new)
+        else:
+            is_done = self._has_same_fields(name, old, new)
+        if not is_done:
+            self._replace_entries(name, old, new)
 
     def _add_undecoded(self, name: str, stored: Any) -> bool:
         """Give a new item its entries, or return False if it has to be decoded."""
@@ -224,6 +238,9 @@ class CommittedIndexes(DerivedView):
 
     # From an item to its entries
 
+    def _indexed_value(self, name: str) -> Any:
+        return self._indexed.get(name, get_untracked(self.table.data, name))
+
     def part_of_stored(self, name: str, stored: Any) -> Any:
         """Return the indexed part of a stored value, or `...` if that cannot be read."""
         if self._saved_parts and name in self._saved_parts and self._indexed[name] is stored:
@@ -232,7 +249,7 @@ class CommittedIndexes(DerivedView):
 
     def committed_part(self, name: str) -> Any:
         """The indexed part of an item that the indexes have."""
-        return self.part_of_stored(name, self._indexed[name])
+        return self.part_of_stored(name, self._indexed_value(name))
 
     def end_of(self, name: str) -> bytes:
         """Return the end of an item's entries: its key's sort key, to break ties, and its name."""
@@ -262,4 +279,4 @@ class CommittedIndexes(DerivedView):
 
     def stored_entries(self, index: Entries, name: str) -> list[bytes]:
         """The entries that an index has for an item."""
-        return self.entries_of_stored(index, name, self._indexed.get(name), self.end_of(name))
+        return self.entries_of_stored(index, name, self._indexed_value(name), self.end_of(name))

@@ -89,9 +89,10 @@ class EncodedStore(WriteSet):
 
     def committed_value(self, name: str) -> Any:
         """Return an item's value for indexes: without changes in flight, and even if expired."""
-        return self._as_committed(name, get_untracked(self.data, name))
+        return self.as_committed(name, get_untracked(self.data, name))
 
-    def _as_committed(self, name: str, stored: Any) -> Any:
+    def as_committed(self, name: str, stored: Any) -> Any:
+        """The same for a given value of the store, or None."""
         if self.conversion is None or stored is None:
             return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
         try:
@@ -196,7 +197,10 @@ class EncodedStore(WriteSet):
         self._note_before(self.changes)
         data = self.data
         stored_deadlines = self.stored_deadlines
+        had_deadlines = bool(stored_deadlines)
         for name, stored in self.changes.items():
+            if self.derived_views:
+                self._note_old(name, get_untracked(data, name))
             if stored is None:
                 store.delete(name)
             elif self.held and name in self.held and name not in self.assigned_names:
@@ -207,6 +211,10 @@ class EncodedStore(WriteSet):
                 data[name] = stored
                 if stored_deadlines and name in stored_deadlines and name not in self.deadlines:
                     del stored_deadlines[name]
+            if had_deadlines:
+                # The store may have reported just now that the old value has expired. The views
+                # are then done with it. Otherwise they keep the first value that they were given.
+                self._note_old(name, None)
 
         if self.deadlines:
             for name, deadline in self.deadlines.items():
@@ -237,12 +245,23 @@ class EncodedStore(WriteSet):
                 self.transaction.feed.changed(self, before)
         self.touched(self.changes)
 
+    def _note_old(self, name: str, stored: Any) -> None:
+        for derived in self.derived_views:
+            derived.note_old(name, stored)
+
     def _update_views(self, names: Any) -> None:
         for derived in self.derived_views:
             derived.update(names)
-            journal = self.store.journal
-            if journal.is_open:
-                journal.on_undo(derived.update, list(names))
+        if self.derived_views and self.store.journal.is_open:
+            undone = {name: get_untracked(self.data, name) for name in names}
+            self.store.journal.on_undo(self._follow_undo, undone)
+
+    def _follow_undo(self, undone: dict[str, Any]) -> None:
+        """Tell the views that these values are gone again, since a handler has failed."""
+        for name, stored in undone.items():
+            self._note_old(name, stored)
+        for derived in self.derived_views:
+            derived.update(undone)
 
     def report_again(self, changes: Any, deadlines: Any, removed: Any, before: Any) -> None:
         """Show the feed the changes of a write, now that the handler which called it has ended."""
@@ -266,10 +285,11 @@ class EncodedStore(WriteSet):
 
     def expired(self, name: str, stored: Any) -> None:
         """Report an expired item to the derived views, the change feed and blocked callers."""
+        if type(stored) is Packed:
+            stored = unpacked(stored)[1]
+        self._note_old(name, stored)
         self._update_views((name,))
         if self.transaction.feed is not None:
-            if type(stored) is Packed:
-                stored = unpacked(stored)[1]
-            before = self._as_committed(name, stored) if self.derived_views else ...
+            before = self.as_committed(name, stored) if self.derived_views else ...
             self.store.journal.on_commit(self.transaction.feed.expired, self, name, before)
         self.touched((name,))

@@ -4,4 +4,5 @@ cdef class DerivedView:
     cdef set _missed
 
     cpdef _refresh(self, names)
+    cpdef note_old(self, str name, stored)
     cpdef update(self, names)

@@ -35,8 +35,8 @@ class DerivedView:
         self._is_started = False
         self._steps: Iterator[None] | None = None  # while it is being built
         self._missed: set[str] | None = None  # items that have changed meanwhile
-        # Code that changes the store calls `update` on each view in this list. All versions of the
-        # machine's class share the list, so it may also hold stopped views of other versions.
+        # Code that changes the store calls `note_old` and `update` on each view in this list. All
+        # versions of the machine's class share it, so it may hold stopped views of other versions.
         table.derived_views.append(self)
 
     def _clear(self) -> None:
@@ -118,6 +118,9 @@ class DerivedView:
             if collects:
                 gc.enable()
         return self._steps is not None
+
+    def note_old(self, name: str, stored: Any) -> None:
+        """Hear of the value, or None, that a change takes out of the store. `update` follows."""
 
     def update(self, names: Iterable[str]) -> None:
         """Follow a change to these items in the store, or note them for the end of the build."""

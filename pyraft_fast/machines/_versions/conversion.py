@@ -45,7 +45,7 @@ class TableConverter(Conversion):
     - On demand in `current`, if neither method was called, as in a rehearsal or a large `migrate`.
 
     To hear of writes, `follow` adds us to the table's indexes in `transaction.derived_views`. So we
-    have an index's `table`, `update`, `stop` and `restart`.
+    have an index's `table`, `note_old`, `update`, `stop` and `restart`.
     """
 
     # If an index's `table` is the table in use, the node calls `start` to fill the index, and
@@ -71,6 +71,9 @@ class TableConverter(Conversion):
     def close(self) -> None:
         """Stop hearing of the table's writes. Call it once, and only after `follow`."""
         self._transaction.derived_views[self._source].remove(self)  # type: ignore[arg-type]
+
+    def note_old(self, name: str, stored: Any) -> None:
+        """Do nothing, since only an item's new value is converted."""
 
     def update(self, names: Iterable[str]) -> None:
         """Note that the old class has written these items, so they need converting again."""

@@ -44,6 +44,9 @@ class Inspection:
         self._pending = dict.fromkeys(dict.keys(self._data))
         self._failed: str | None = None
 
+    def note_old(self, name: str, stored: Any) -> None:
+        """Do nothing, since only an item's new value is checked."""
+
     def update(self, names: Iterable[str]) -> None:
         self._pending.update(dict.fromkeys(names))
         if len(self._pending) > 2 * len(self._data) + SPARE_NAMES:

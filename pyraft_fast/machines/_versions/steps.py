@@ -149,15 +149,18 @@ class MigrationSteps:
 
         `items` is a flat list of (name, old value or its hash, new value).
         """
+        indexes = self._transaction.derived_views.get(store_name, ())
 
         def put(store: Store) -> None:
             for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
-                if is_unchanged(store.data.get(name), old):
+                if is_unchanged(stored := store.data.get(name), old):
+                    for index in indexes:
+                        index.note_old(name, stored)
                     # Unlike an assignment, `keep` preserves the item's deadline.
                     store.data.keep(name, new)
 
         self._databases.change(store_name, MIGRATE, put)
-        for index in self._transaction.derived_views.get(store_name, ()):
+        for index in indexes:
             index.update(items[::3])
         return self._entry
 

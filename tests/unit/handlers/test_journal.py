@@ -414,3 +414,19 @@ def test_the_write_of_a_machine_is_undone_with_the_handler_that_has_called_it():
                 cluster.send("buy", seat, "bob", 0)
         assert (cluster[Seats].of("ann"), cluster[Seats].of("bob")) == (["a1"], [])
         assert [change.name for change in feed.history()[1]] == ["a1"]
+
+
+@raft.write_handler
+def resell(node, *buyers: str):
+    for buyer in buyers:
+        node.get_handler_func("seats.sell")(node, ["seats.sell", "a1", buyer])
+    raise raft.RaftException("not enough money")
+
+
+def test_an_index_forgets_all_values_that_an_undone_handler_has_given_an_item():
+    with Cluster(Seats, handlers=[resell]) as cluster:
+        cluster[Seats].sell("a1", "ann")
+        for buyers in (["bob", "cy"], ["ann", "bob"], ["bob", "ann"], ["bob", "ann", "cy"]):
+            with pytest.raises(raft.RaftException, match="not enough"):
+                cluster.send("resell", *buyers)
+            assert (cluster[Seats].of("ann"), cluster[Seats].of("bob")) == (["a1"], [])

@@ -134,6 +134,14 @@ def test_an_index_follows_writes_while_it_is_built(small_steps: None, value: Any
     assert run(lambda m: m.order.keys() == sorted(m.t, key=lambda key: (m.t[key], key)))
 
 
+def test_an_item_that_replaces_an_equal_expired_one_has_its_entry() -> None:
+    run = Bench(machine({"t": Table[str, Offer]}, {"order": Index("t", "row")}))
+    run(lambda m: (m.t.update(a=Offer(1, 1.0)), m.t.expire("a", 1), m.order.count()))
+    run.store.begin_read(run.store.now_ms + 1000)
+    run(lambda m: m.t.update(a=Offer(1, 2.0)))
+    assert run(lambda m: m.order.values()) == [Offer(1, 2.0)]
+
+
 class Line(BaseModel):
     item: str
 
