@@ -24,6 +24,7 @@ from libc.math cimport INFINITY, NAN, fabs
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport strtoll
 from libc.string cimport memchr, memcmp, memcpy, memmove, memset
+from posix.mman cimport MAP_ANON, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
 
 import decimal
 from datetime import date, datetime, time, timedelta, timezone
@@ -375,34 +376,33 @@ cdef class SortedEntries:
 
     cpdef Py_ssize_t count(self, bytes first, bytes end) except -1:
         """How many entries lie in a range."""
-        return max(0, rank_of(&self.root, checked(end)) - rank_of(&self.root, checked(first)))
+        cdef Ranks ranks = ranks_of(&self.root, checked(first), checked(end))
+        return ranks.high - ranks.low
 
     cpdef list between(self, bytes first, bytes end, bint reverse, Py_ssize_t limit):
         """Up to `limit` entries of a range, from the lowest on or from the highest."""
-        cdef Py_ssize_t low = rank_of(&self.root, checked(first))
-        cdef Py_ssize_t high = rank_of(&self.root, checked(end)), count = min(high - low, limit)
+        cdef Ranks ranks = ranks_of(&self.root, checked(first), checked(end))
+        cdef Py_ssize_t count = min(ranks.high - ranks.low, limit)
         cdef list found = []
         if count > 0 and reverse:
-            collect(&self.root, high - count, high, found)
+            collect(&self.root, ranks.high - count, ranks.high, found)
             found.reverse()
         elif count > 0:
-            collect(&self.root, low, low + count, found)
+            collect(&self.root, ranks.low, ranks.low + count, found)
         return found
 
-    def nth(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t skipped, /):
+    def nth(self, bytes first, bytes end, bint reverse, Py_ssize_t skipped, /):
         """The entry of a range that follows `skipped` others, or None."""
-        cdef Py_ssize_t low = rank_of(&self.root, text_of(first))
-        cdef Py_ssize_t high = rank_of(&self.root, text_of(end))
+        cdef Ranks ranks = ranks_of(&self.root, checked(first), checked(end))
         cdef list found = []
-        if not 0 <= skipped < high - low:
+        if not 0 <= skipped < ranks.high - ranks.low:
             return None
-        low = high - 1 - skipped if reverse else low + skipped
-        collect(&self.root, low, low + 1, found)
+        cdef Py_ssize_t rank = ranks.high - 1 - skipped if reverse else ranks.low + skipped
+        collect(&self.root, rank, rank + 1, found)
         return found[0]
 
-    def add_up(self, bytes first not None, bytes end not None, Total total not None, int sign, /):
+    def add_up(self, bytes first, bytes end, Total total not None, int sign, /):
         """Add the summands of a range to `total`. If `sign` is -1, subtract them."""
-        cdef Py_ssize_t low = rank_of(&self.root, text_of(first))
-        cdef Py_ssize_t high = rank_of(&self.root, text_of(end))
-        if low < high:
-            add_parts(&total.terms, &self.root, low, high, sign)
+        cdef Ranks ranks = ranks_of(&self.root, checked(first), checked(end))
+        if ranks.low < ranks.high:
+            add_parts(&total.terms, &self.root, ranks.low, ranks.high, sign)

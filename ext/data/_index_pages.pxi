@@ -84,6 +84,11 @@ cdef inline Py_ssize_t shared_size(Text one, Text other) noexcept:
     return at
 
 
+cdef inline bint is_below(Text one, Text other) noexcept:
+    cdef Py_ssize_t at = shared_size(one, other)
+    return at < other.size and (at == one.size or one.data[at] < other.data[at])
+
+
 cdef Place seek(const Node *node, Text entry) noexcept:
     """Find the place of an entry.
 

@@ -3,8 +3,19 @@
 # This is a radix sort. It divides a *run* of entries by the first eight bits in which they differ,
 # and goes on with the lowest part. So the entries come out in order, and are appended to the tree.
 
+cdef extern from "huge_pages.h":
+    void use_huge_pages(const void *data, size_t size)
+
 cdef enum:
     SHORT_RUN_MAX = 24  # is sorted by insertion
+    BLOCK_BYTES_MIN = 65536
+
+
+# Sorting needs more memory than the finished tree. We take that straight from the kernel, since
+# malloc would keep some of it afterwards, and it would count towards `maxmemory` meanwhile.
+cdef struct Block:  # its bytes follow
+    Block *previous
+    Py_ssize_t used, capacity
 
 
 cdef struct Item:
@@ -15,6 +26,10 @@ cdef struct Item:
 cdef struct Run:
     Py_ssize_t start, end
     Py_ssize_t depth  # for so many bytes, its entries are the same
+
+
+cdef inline unsigned char *bytes_of(Block *block) noexcept:
+    return <unsigned char *>(block + 1)
 
 
 cdef inline Text entry_of(Item item) noexcept:
@@ -29,12 +44,10 @@ cdef inline uint64_t head_at(Text entry, Py_ssize_t depth) noexcept:
     return get_be(entry.data + depth, left) << (64 - 8 * left) if left > 0 else 0
 
 
-cdef inline bint is_below(Item one, Item other) noexcept:
+cdef inline bint comes_before(Item one, Item other) noexcept:
     if one.head != other.head:
         return one.head < other.head
-    cdef Text first = entry_of(one), second = entry_of(other)
-    cdef Py_ssize_t at = shared_size(first, second)
-    return at < second.size and (at == first.size or first.data[at] < second.data[at])
+    return is_below(entry_of(one), entry_of(other))
 
 
 cdef void sort_by_insertion(Item *items, Py_ssize_t count) noexcept:
@@ -42,7 +55,7 @@ cdef void sort_by_insertion(Item *items, Py_ssize_t count) noexcept:
     cdef Item item
     for done in range(1, count):
         item, at = items[done], done
-        while at > 0 and is_below(item, items[at - 1]):
+        while at > 0 and comes_before(item, items[at - 1]):
             items[at] = items[at - 1]
             at -= 1
         items[at] = item
@@ -53,25 +66,37 @@ cdef void sort_by_insertion(Item *items, Py_ssize_t count) noexcept:
 cdef class Unsorted:
     """Collects distinct entries, and then moves them into an empty tree."""
 
-    cdef unsigned char *data
-    cdef Py_ssize_t size, capacity, count
+    cdef Block *block  # the newest
+    cdef Py_ssize_t count
     cdef Item *items  # twice `count`; the second half is room for dividing a run
     cdef Run *runs  # those that are left, with the lowest at the end
     cdef Py_ssize_t run_count, run_capacity
 
     def __dealloc__(self):
-        PyMem_RawFree(self.data)
-        PyMem_RawFree(self.items)
+        cdef Block *block
+        while self.block != NULL:
+            block, self.block = self.block, self.block.previous
+            munmap(block, sizeof(Block) + block.capacity)
         PyMem_RawFree(self.runs)
 
+    cdef int add_block(self, Py_ssize_t capacity) except -1:
+        cdef size_t size = sizeof(Block) + capacity
+        cdef void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANON, -1, 0)
+        if memory == MAP_FAILED:
+            raise MemoryError()
+        use_huge_pages(memory, size)
+        (<Block *>memory)[0] = Block(self.block, 0, capacity)
+        self.block = <Block *>memory
+        return 0
+
     cdef int add(self, Text entry) except -1:
-        cdef Py_ssize_t size = self.size + 4 + entry.size
-        if size > self.capacity:
-            self.data = <unsigned char *>resized(self.data, 2 * size)
-            self.capacity = 2 * size
-        put_le(self.data + self.size, entry.size, 4)
-        memcpy(self.data + self.size + 4, entry.data, entry.size)
-        self.size = size
+        cdef Py_ssize_t size = 4 + entry.size
+        if self.block == NULL or self.block.used + size > self.block.capacity:
+            self.add_block(size + (2 * self.block.capacity if self.block else BLOCK_BYTES_MIN))
+        cdef unsigned char *at = bytes_of(self.block) + self.block.used
+        put_le(at, entry.size, 4)
+        memcpy(at + 4, entry.data, entry.size)
+        self.block.used += size
         self.count += 1
         return 0
 
@@ -89,15 +114,19 @@ cdef class Unsorted:
         return self.run_count > 0
 
     cdef int list_items(self) except -1:
-        cdef const unsigned char *at = self.data
-        cdef Py_ssize_t number
-        cdef Text entry
-        self.items = <Item *>resized(NULL, 2 * self.count * sizeof(Item))
-        for number in range(self.count):
-            self.items[number].at = at
-            entry = entry_of(self.items[number])
-            self.items[number].head = head_at(entry, 0)
-            at = entry.data + entry.size
+        cdef Block *block = self.block
+        cdef const unsigned char *at
+        self.add_block(2 * self.count * sizeof(Item))
+        cdef Item *item = <Item *>bytes_of(self.block)
+        self.items = item
+        while block != NULL:
+            at = bytes_of(block)
+            while at < bytes_of(block) + block.used:
+                item.at = at
+                item.head = head_at(entry_of(item[0]), 0)
+                at += 4 + entry_of(item[0]).size
+                item += 1
+            block = block.previous
         return self.push(Run(0, self.count, 0))
 
     cdef int push(self, Run run) except -1:

@@ -16,6 +16,10 @@ cdef enum Insertion:
     IS_LAST  # in its leaf
 
 
+cdef struct Ranks:
+    Py_ssize_t low, high
+
+
 cdef void free_node(Node *node) noexcept:
     cdef Py_ssize_t child
     if node.children != NULL:
@@ -54,6 +58,25 @@ cdef Py_ssize_t rank_of(const Node *node, Text entry) noexcept:
         rank += count_in(node.children, child)
         node = node.children + child
     return rank + seek(node, entry).number
+
+
+cdef Ranks ranks_of(const Node *node, Text first, Text end) noexcept:
+    """The ranks of a range. Most are narrow, so one search serves both ends for most of the way."""
+    cdef Py_ssize_t rank = 0, shared = shared_size(first, end)
+    cdef Place place
+    if not is_below(first, end):
+        return Ranks(0, 0)
+    while True:
+        place = seek(node, first)
+        # If the next record leaves `first` before `end` does, it is above both.
+        if place.offset < node.size and place.shared_after >= shared:
+            break
+        if node.children == NULL:
+            return Ranks(rank + place.number, rank + place.number)
+        rank += count_in(node.children, place.number)
+        node = node.children + place.number
+    cdef Py_ssize_t low = place.number if node.children == NULL else rank_of(node, first)
+    return Ranks(rank + low, rank + rank_of(node, end))
 
 
 cdef bint has_entry(const Node *node, Text entry) noexcept:

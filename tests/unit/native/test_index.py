@@ -109,6 +109,7 @@ def test_sorted_entries_act_like_a_sorted_list(deferred: int) -> None:
 
 def compare(rng: random.Random, entries: SortedEntries, model: list[bytes]) -> None:
     first, end, limit = draw_entry(rng), draw_entry(rng), rng.choice([0, 1, 7, 10**6])
+    end = rng.choice([end, first + b"\xff", first[:-1] + b"\xfe"])
     wanted = model[bisect.bisect_left(model, first) : bisect.bisect_left(model, end)]
     assert entries.count(first, end) == len(wanted)
     for reverse, ordered in enumerate((wanted, wanted[::-1])):
