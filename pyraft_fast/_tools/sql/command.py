@@ -36,11 +36,11 @@ Nested values are JSON, as in address->>'city'. A time is text, in UTC if it has
 compares with datetime('now', '-7 days'). A timedelta is seconds, NaN is NULL, and bytes are printed
 as base64. A SecretStr is masked, but not a password in a plain str.
 
-Decimals and large integers compare exactly, and sum() is exact. Other arithmetic uses floats, but
-there are decimal_add, decimal_sub, decimal_mul and decimal_sum, which return exact text. A column
-is such text too if its decimals add up to more than 15 digits, or its integers exceed 64 bits, and
-so are all decimals in --output. Put a number of that length in quotes. To compare a function's
-result as such a number, add COLLATE decimal.
+Decimals and large integers compare exactly, and sum() is exact. Arithmetic that could round them is
+refused: use decimal_add, decimal_sub, decimal_mul and decimal_sum, which return exact text, or
+accept floats with CAST(price AS REAL). A column is such text too if its decimals add up to more
+than 15 digits, or its integers exceed 64 bits, and so are all decimals in --output. In JSON, this
+holds for the fields of records.
 
 In CSV, text that a spreadsheet would run as a formula gets an apostrophe in front.
 

@@ -1,14 +1,17 @@
 """A SQLite database with the tables of machines, each of which is filled when it is first named."""
 
+import re
 import sqlite3
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any, Final
 
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._store.words import raw
+from pyraft_fast._tools.sql.exactness import Exact, made_exact, names_in
 from pyraft_fast._tools.sql.numbers import COLLATION, ExactFunctions, FloatBudget, as_number
 from pyraft_fast._tools.sql.readers import to_json
 from pyraft_fast._tools.sql.tables import Column, Kind, Table
@@ -28,6 +31,8 @@ PLAIN: Final = frozenset({int, bool, float, str, bytes, type(None)})
 CHANGES: Final = (sqlite3.SQLITE_INSERT, sqlite3.SQLITE_UPDATE, sqlite3.SQLITE_DELETE)
 PROGRESS_STEPS: Final = 100_000  # of SQLite's, between two chances to notice Ctrl-C
 FRAMES_PER_LEVEL: Final = 5  # that readers need at most for each level of a nested value
+LARGE: Final = 10**15  # from which on arithmetic may well overflow into floats
+CREATED: Final = re.compile(r"(?is).*?create\b.*?(?:view|table)(?: if not exists)?\W+(\w+)")
 READ_ONLY: Final = "this is a copy, so the change would be lost: use `pyraft-fast repair`"
 
 
@@ -70,6 +75,7 @@ class Database:
         self._connection, self._progress, self._is_export = connection, progress, is_export
         self.tables = tables
         self._unfilled = {table.name.lower(): table for table in tables}
+        self._exact: dict[str, dict[str, Exact]] = {}  # the columns of each table and view
         self._functions = ExactFunctions(connection)
         # Otherwise a misspelled column in double quotes would be taken for a string.
         connection.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DML, False)
@@ -90,6 +96,7 @@ class Database:
     def rows_of(self, statement: str) -> Iterator[sqlite3.Cursor]:
         """Run a statement, whose rows the block can then read."""
         self.fill(statement)
+        statement = self._made_exact(statement)
         self._connection.set_authorizer(self._authorize)
         # Python handles Ctrl-C only while it runs, and SQLite stops if this function raises.
         self._connection.set_progress_handler(lambda: None, PROGRESS_STEPS)
@@ -98,6 +105,15 @@ class Database:
             cursor = self._connection.execute(statement)
             self._progress.clear()
             yield cursor
+
+    def _made_exact(self, statement: str) -> str:
+        words = names_in(statement)
+        columns = (pair for name in words for pair in self._exact.get(name, {}).items())
+        names = dict(sorted(columns, key=itemgetter(1)))
+        exact = made_exact(statement, names)
+        if created := CREATED.match(statement):
+            self._exact.setdefault(created[1].lower(), {}).update(names)
+        return exact
 
     def _authorize(
         self, action: int, name: str | None, _: Any, database: str | None, *__: Any
@@ -156,15 +172,26 @@ class Database:
         places = ", ".join("?" * len(table.columns))
         insert = f"INSERT INTO main.{quoted(table.name)} VALUES ({places})"
         budgets = {column: FloatBudget() for column in table.columns}
+        exact = self._exact[table.name.lower()] = {one.name.lower(): Exact.TEXT for one in wide}
         done = 0
         for batch in table.batches():
             cells = [
                 _wide_cells(values) if column in wide else _cells(column, values, budgets[column])
                 for column, values in zip(table.columns, batch, strict=True)
             ]
+            for column, values in zip(table.columns, batch, strict=True):
+                if column.kind is Kind.DECIMAL or _has_large(column, values):
+                    exact.setdefault(column.name.lower(), Exact.NUMBER)
             self._connection.executemany(insert, zip(*cells, strict=True))
             done += len(batch[0])
             self._progress.show(f"{table.name}: {done:,} rows", done, table.row_count)
+        for name, budget in sorted(table.decimals, key=lambda pair: not pair[1].is_kept):
+            exact[f".{name.lower()}"] = Exact.NUMBER if budget.is_kept else Exact.TEXT
+
+
+def _has_large(column: Column, values: list[Any]) -> bool:
+    is_integer = column.kind is Kind.INTEGER
+    return is_integer and any(type(one) is int and not -LARGE < one < LARGE for one in values)
 
 
 def _wide_cells(values: list[Any]) -> list[Any]:

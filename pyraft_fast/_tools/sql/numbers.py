@@ -18,6 +18,8 @@ COLLATION: Final = "decimal"
 INTEGERS: Final = range(-(2**63), 2**63)
 DIGITS_MAX: Final = 1000  # of a result; that is enough for the sum of any floats
 EXACT: Final = decimal.Context(DIGITS_MAX, traps=[decimal.Inexact, decimal.InvalidOperation])
+HALF_UP: Final = decimal.Context(DIGITS_MAX, decimal.ROUND_HALF_UP)
+ACCEPT_FLOATS: Final = "accept floats with CAST(... AS REAL)"
 FLOATS: Final = decimal.Context(15, Emin=-300, Emax=300, traps=[decimal.Rounded, decimal.Subnormal])
 
 
@@ -27,14 +29,18 @@ class FloatBudget:
     def __init__(self) -> None:
         self._total = Decimal(0)
 
+    @property
+    def is_kept(self) -> bool:
+        return self._total.is_finite()
+
     def takes(self, values: Iterable[Any]) -> bool:
         """Add some values, and return whether floats still do."""
         try:
             with decimal.localcontext(FLOATS):
                 self._total = sum(map(abs, filter(None, values)), self._total)
         except ArithmeticError, TypeError:
-            return False
-        return self._total.is_finite()
+            self._total = Decimal("NaN")
+        return self.is_kept
 
 
 def as_number(exact: Decimal | int) -> int | float | None:
@@ -75,6 +81,10 @@ class ExactFunctions:
         for name, is_text in (("sum", False), ("decimal_sum", True)):
             factory: Any = partial(Sum, self, is_text)
             connection.create_window_function(name, 1, factory)
+        average: Any = partial(Average, self, False)
+        connection.create_window_function("avg", 1, average)
+        for count in 1, 2:
+            connection.create_function("round", count, self._round, deterministic=True)
         operations = {"add": EXACT.add, "sub": EXACT.subtract, "mul": EXACT.multiply}
         for name, operation in operations.items():
             function = partial(self._apply, operation)
@@ -85,6 +95,20 @@ class ExactFunctions:
             return None if None in values else f"{operation(*map(_decimal, values)):f}"
         except ArithmeticError as error:
             raise self.failure(error) from None
+
+    def _round(self, value: Any, places: Any = 0) -> int | float | None:
+        """SQLite's own would round 2.675 down, since the nearest float is a little less."""
+        if value is None or places is None:
+            return None
+        try:
+            exact, unit = _decimal(value), Decimal(1).scaleb(-max(int(_decimal(places)), 0))
+            if exact.is_finite():
+                exact = exact.quantize(unit, context=HALF_UP)
+            if (number := as_number(value if type(value) is int else exact)) is None:
+                raise ArithmeticError(f"round({value}) has too many digits: {ACCEPT_FLOATS}")
+        except ArithmeticError as error:
+            raise self.failure(error) from None
+        return number if abs(number) > 2**53 else float(number)
 
     def failure(self, error: ArithmeticError) -> ArithmeticError:
         """Remember why a function fails, and return the error for raising."""
@@ -140,8 +164,26 @@ class Sum:
         number = as_number(int(total) if total.as_tuple().exponent == 0 else total)
         if number is None:
             # As text, it would compare and sort wrongly without any sign.
-            advice = f"use decimal_sum, which returns text, and sort that with COLLATE {COLLATION}"
+            advice = "use decimal_sum, which returns text"
             raise self._functions.failure(ArithmeticError(f"a sum has too many digits: {advice}"))
         return number
+
+    finalize = value
+
+
+class Average(Sum):
+    """The float nearest to the exact mean. It is refused if that has fewer places than the sum."""
+
+    def value(self) -> float | None:
+        if not self._count:
+            return None
+        total = EXACT.add(self._rest, self._whole)
+        mean = HALF_UP.divide(total, self._count)
+        if not self._float_count and total.is_finite():
+            shown = Decimal(repr(float(mean)))
+            if HALF_UP.quantize(shown, total) != HALF_UP.quantize(mean, total):
+                problem = f"an average has too many digits: use decimal_sum, or {ACCEPT_FLOATS}"
+                raise self._functions.failure(ArithmeticError(problem))
+        return float(mean)
 
     finalize = value

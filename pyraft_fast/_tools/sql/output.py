@@ -10,6 +10,7 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Any, Final, TextIO
 
+from pyraft_fast._tools.sql.exactness import as_written
 from pyraft_fast._tools.sql.tables import distinct
 from pyraft_fast.errors import printable
 from pyraft_fast.machines._values.plain import to_json
@@ -23,7 +24,7 @@ type Print = Callable[[sqlite3.Cursor, TextIO], None]
 
 
 def _names(cursor: sqlite3.Cursor) -> list[str]:
-    return [column[0] for column in cursor.description]
+    return [as_written(column[0]) for column in cursor.description]
 
 
 def _base64(value: Any) -> Any:

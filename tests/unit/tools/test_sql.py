@@ -269,6 +269,82 @@ def test_a_query_that_would_mislead_is_refused(query: str, problem: str) -> None
         ask(holding(dict[str, int], {"a": 2**63 - 1, "b": 1}), query)
 
 
+@dataclass
+class Line:
+    price: Decimal
+    rate: Decimal
+
+
+@dataclass
+class Event:
+    amount: Decimal
+    wide: int
+    large: int
+    count: int
+    line: Line
+
+
+@pytest.fixture(scope="module")
+def events() -> Bench:
+    line = Line(Decimal("0.1"), Decimal("1.00000000000000000001"))
+    items = [
+        Event(Decimal("0.1"), 9, 2**62, 3, line),
+        Event(Decimal("0.2"), 10**19 + 1, 1, 1, line),
+    ]
+    return holding(dict[int, Event], dict(enumerate(items)))
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT sum(amount * count) FROM t",
+        'SELECT count * t."Amount" FROM t',
+        "SELECT large * 4 FROM t",
+        "SELECT -wide FROM t",
+        "SELECT abs(wide) FROM t",
+        "SELECT CAST(wide AS INTEGER) FROM t",
+        "SELECT total(amount) FROM t",
+        "SELECT avg(wide) FROM t",
+        "SELECT sum(amount) OVER (ORDER BY key) - 1 FROM t",
+        "SELECT CASE WHEN key THEN amount END * 3 FROM t",
+        "SELECT a * 3 FROM (SELECT max(amount) a FROM t)",
+        "SELECT (SELECT amount AS a FROM t) * 3",
+        "WITH u(a) AS (SELECT amount FROM t) SELECT a * 3 FROM u",
+        "SELECT decimal_add(1, 2) * 3",
+        "SELECT key FROM t WHERE wide = 10000000000000000001",
+        "SELECT line->>'price' * 3 FROM t",
+        "SELECT json_extract(line, '$.rate') FROM t",
+    ],
+)
+def test_a_query_that_could_round_is_refused(events: Bench, query: str) -> None:
+    with pytest.raises(RaftException, match=r"be rounded|too many digits"):
+        ask(events, query)
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("SELECT avg(amount) FROM t", [0.15]),
+        ("SELECT round(2.675, 2)", [2.68]),
+        ("SELECT key FROM t WHERE wide = '10000000000000000001'", [1]),
+        ("SELECT key FROM t GROUP BY 1 HAVING max(wide) > 10", [1]),
+        ("SELECT key FROM t WHERE (SELECT min(wide) FROM t) < 10", [0, 1]),
+        ("SELECT key FROM t WHERE decimal_mul(amount, count) = 0.30", [0]),
+        ("SELECT decimal_sum(wide) FROM t GROUP BY key ORDER BY 1", ["9", str(10**19 + 1)]),
+        ("SELECT decimal_sum(count) FILTER (WHERE key) OVER () FROM t", ["1", "1"]),
+        ("SELECT decimal_sum(line->'rate') FROM t", ["2.00000000000000000002"]),
+        ("SELECT CAST(amount AS REAL) * 2 FROM t", [0.2, 0.4]),
+        ("SELECT -amount FROM t WHERE count * 2 > 3 -- amount * 2", [-0.1]),
+        ("SELECT count(amount) * 2 FROM (SELECT * FROM t) WHERE amount > -1", [4]),
+        ("SELECT CASE WHEN wide > 9 THEN 1 ELSE 0 END + 1 FROM t", [1, 2]),
+        ("SELECT key FROM t WHERE wide IN (SELECT wide FROM t)", [0, 1]),
+        ("SELECT 'amount * 2' FROM t AS u LIMIT 1", ["amount * 2"]),
+    ],
+)
+def test_a_query_on_exact_numbers_is_right(events: Bench, query: str, expected: Any) -> None:
+    assert [value for (value,) in ask(events, query)] == expected
+
+
 Odd = TypedDict("Odd", {"key": int, "KEY": int, 'a"); DROP TABLE t; --': int, "=1": int})
 
 
@@ -351,6 +427,16 @@ def test_a_script_stops_at_its_first_error(path: str) -> None:
     )
     with pytest.raises(RaftException, match="syntax error"):
         printed(path, typed=io.StringIO("SELEKT 1;\nSELECT 2;"))
+
+
+def test_a_view_is_as_exact_as_its_table(path: str) -> None:
+    script = "CREATE VIEW v AS SELECT value AS price FROM prices; SELECT price * 3 FROM v"
+    with pytest.raises(RaftException, match="arithmetic on price"):
+        printed(path, script)
+
+
+def test_a_column_is_named_as_it_was_written(path: str) -> None:
+    assert objects(path, "SELECT decimal_add(1, 2)") == [{"decimal_add(1, 2)": "3"}]
 
 
 def test_the_shell_goes_on_after_an_error(
