@@ -111,6 +111,8 @@ class Database:
         columns = (pair for name in words for pair in self._exact.get(name, {}).items())
         names = dict(sorted(columns, key=itemgetter(1)))
         exact = made_exact(statement, names)
+        if {"create", "table", "select"} <= words and Exact.TEXT in names.values():
+            raise RaftException("a new table would sort long numbers as text: use CREATE VIEW")
         if created := CREATED.match(statement):
             self._exact.setdefault(created[1].lower(), {}).update(names)
         return exact

@@ -261,6 +261,7 @@ def test_decimals_compare_and_add_up_exactly_however_wide() -> None:
         ('SELECT "valu" FROM t', "no such column"),
         ("SELECT * FROM u", "no such table: u; there are t"),
         ("UPDATE t SET value = 0", "use `pyraft-fast repair`"),
+        ("CREATE TABLE u AS SELECT decimal_sum(value) FROM t", "use CREATE VIEW"),
         ("DELETE FROM t", "use `pyraft-fast repair`"),
     ],
 )
