@@ -33,6 +33,10 @@ def guess_slot(words: Sequence[Any], key_at: int) -> int | None:
     if str(words[0]).lower() == "command":
         return MACHINE if "." in str(words[-1]).lower().removeprefix("raft.") else ANYWHERE
 
+    # Its key is a machine's name, for which no group redirects.
+    if str(words[0]).lower() == "raft.state":
+        return MACHINE
+
     # A script's keys follow their count: EVAL script numkeys key ...
     if str(words[0]).lower() in SCRIPTS and len(words) > 3 and str(words[2]) != "0":
         key_at = 3
