@@ -17,6 +17,7 @@ import msgspec
 from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._output.confirmation import confirm
 from pyraft_fast._output.progress import ProgressLine
+from pyraft_fast._output.redaction import MASK
 from pyraft_fast._store.words import raw, syntax_error
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
@@ -234,7 +235,7 @@ def carry_out(
     changes = [change for change in previewed if not (change.problem or change.is_same)]
     shown = changes[:LINES_SHOWN] if is_for_missing and not args.dry_run else changes
     out.write(f"{args.machine}.{args.field}: {_items(len(changes))} to change\n")
-    out.writelines(f"  {line}\n" for change in shown for line in _lines(change))
+    out.writelines(f"  {line}\n" for change in shown for line in _lines(change, source is not None))
     if len(shown) < len(changes):
         out.write(f"  ... and {len(changes) - len(shown):,} more, which --dry-run lists\n")
 
@@ -289,20 +290,25 @@ def _problem_line(key: str, problem: str) -> str:
     return printable(f"{key}: {problem}" if key else problem)
 
 
-def _lines(change: Change) -> Iterator[str]:
-    """Show a change as a diff. If a record replaces a record, only the differing fields appear."""
+def _lines(change: Change, is_copy: bool) -> Iterator[str]:
+    """Show a change as a diff. If a record replaces a record, only the differing fields appear.
+
+    A copy replaces secrets too, which may differ behind their masks.
+    """
     values = {"-": change.before, "+": change.after}
     shown = {sign: json.loads(value) for sign, value in values.items() if value is not None}
     before, after = shown.get("-"), shown.get("+")
     if isinstance(before, dict) and isinstance(after, dict) and before != after:
-        shown["-"], shown["+"] = _differing(before, after), _differing(after, before)
+        same = {name for name in before.keys() & after.keys() if before[name] == after[name]}
+        same -= {name for name in same if is_copy and MASK in str(after[name])}
+        shown["-"], shown["+"] = _without(same, before), _without(same, after)
     key = f"{change.key}: " if change.key else ""
     for sign, value in shown.items():
         yield printable(f"{sign} {key}{json.dumps(value, ensure_ascii=False)}")
 
 
-def _differing(own: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in own.items() if name not in other or other[name] != value}
+def _without(names: set[str], record: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in record.items() if name not in names}
 
 
 def parser() -> FlagParser:

@@ -143,6 +143,14 @@ def test_each_kind_of_value_is_set(cluster: Cluster) -> None:
     assert cluster[Shop].left() == pytest.approx({"short": 10, "long": 100}, abs=0.5)
 
 
+def test_a_copy_shows_that_it_replaces_a_secret(cluster: Cluster) -> None:
+    source = stored(cluster, "shop")
+    _, said = repair(cluster, "set", "shop", "users", "ann", '{"age": 7}')
+    assert "pin" not in said
+    _, said = repair(cluster, "copy", "shop", "users", "ann", source=source)
+    assert '+ "ann": {"pin": "**********", "age": 0}' in said
+
+
 def test_a_secret_stays_as_it_is_and_is_not_shown(cluster: Cluster) -> None:
     before = cluster[Shop].user()
     _, said = repair(cluster, "set", "shop", "users", "ann", '{"age": 7}')
