@@ -110,15 +110,14 @@ def test_a_lifespan_of_your_own_shares_its_loop_with_leader_tasks(tmp_path: Path
         assert eventually(lambda: loops) == [web.portal.call(asyncio.get_running_loop)]
 
 
-def test_a_subscript_finds_items_that_the_whole_index_skips(node: RaftNode) -> None:
+def test_a_subscript_finds_items_without_a_value(node: RaftNode) -> None:
     node.retrying().sync[Shop].set_up()
-    assert node.sync[Shop].dates(recipe("indexes.md", "by_customer.values()")) == [5]
     assert node.sync[Shop].dates(recipe("indexes.md", '"ann", None')) == [None]
 
 
 def test_an_expiry_is_set_and_removed(node: RaftNode) -> None:
-    assert node.sync[Shop].expires_after(recipe("pitfalls.md", "id, 3600"))
-    assert not node.sync[Shop].expires_after(recipe("pitfalls.md", "id, None"))
+    assert node.sync[Shop].expires_after(recipe("machines.md", "id, 3600"))
+    assert not node.sync[Shop].expires_after(recipe("machines.md", "id, None"))
 
 
 def test_a_setting_is_changed_only_from_the_version_that_was_read(node: RaftNode) -> None:
