@@ -1,8 +1,11 @@
 """Translates Cython and Python sources to C."""
 
+import contextlib
 import gc
 import hashlib
+import io
 import multiprocessing
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -48,6 +51,7 @@ SANITIZERS = ["-fsanitize=address,undefined", "-fno-omit-frame-pointer", "-Og", 
 # read stays inside the object.
 ASSERTIONS = ["-UNDEBUG"]
 OWN_UBSAN = ["-static-libubsan", "-Wl,--exclude-libs,ALL"]  # a shared one ignores its `log_path`
+EAGER_GENERATOR = "Treating generator comprehension as list"
 SHIM_RETURN = "return ((PyObject *(*)(void))init_func)();"
 SHIM_RETURN_WITHOUT_LOADER = """PyObject *module = ((PyObject *(*)(void))init_func)();
     if (module && PyObject_SetAttrString(module, "__loader__", Py_None) < 0) Py_CLEAR(module);
@@ -134,17 +138,19 @@ def _delete_stale_translations(folder: Path) -> None:
 
 
 def _with_mypyc(sources: list[str]) -> list[Extension]:
-    extensions = mypycify(
-        ["--config-file=ext/mypyc.ini", *sources],
-        opt_level=options.LEVEL,
-        group_name="pyraft_fast._native._handlers",
-        multi_file=True,  # half the time of one large file, and they are compiled in parallel
-    )
+    with _refusing_eager_generators():
+        extensions = mypycify(
+            ["--config-file=ext/mypyc.ini", *sources],
+            opt_level=options.LEVEL,
+            group_name="pyraft_fast._native._handlers",
+            multi_file=True,  # half the time of one large file, and they are compiled in parallel
+        )
     for extension in extensions:
         extension.extra_compile_args = [
             *extension.extra_compile_args,
             *options.compiler_flags(),
             *options.python_code_flags(),
+            "-ffp-contract=off",  # floats are rounded after each step, on every processor
             "-include",
             options.MYPYC_SHORTCUTS,
         ]
@@ -152,6 +158,19 @@ def _with_mypyc(sources: list[str]) -> list[Extension]:
         if not extension.name.endswith("__mypyc"):
             extension.sources = [_without_loader(Path(path)) for path in extension.sources]
     return extensions
+
+
+@contextlib.contextmanager
+def _refusing_eager_generators() -> Iterator[None]:
+    """Fail if mypyc warns of a generator expression, since a loop over it could not stop early."""
+    messages = io.StringIO()
+    try:
+        with contextlib.redirect_stdout(messages):
+            yield
+    finally:
+        print(messages.getvalue(), end="", flush=True)
+    if EAGER_GENERATOR in messages.getvalue():
+        raise SystemExit("mypyc would build those generators as lists: write a loop or a list")
 
 
 def _without_loader(shim: Path) -> str:

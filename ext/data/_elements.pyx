@@ -26,6 +26,8 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memcmp, memset
 
+from pyraft_fast._native._raw_text import RawText
+
 cdef extern from "Python.h":
     PyObject* PyList_GET_ITEM(object items, Py_ssize_t place) nogil
     const unsigned char* PyUnicode_1BYTE_DATA(PyObject* text) nogil
@@ -317,6 +319,17 @@ cdef class HashOrder:
             if key != NULL:
                 found.append(<object> key)
         return self.lowest.count, found
+
+
+def text_chars(data, /):
+    """The total length of the strings among a dict's keys and values."""
+    cdef Py_ssize_t chars = 0
+    for key, value in data.items():
+        if isinstance(key, str):
+            chars += len(key)
+        if isinstance(value, (str, bytes)) or type(value) is RawText:
+            chars += len(value)
+    return chars
 
 
 def keys_at(object data, list ranks not None, /):

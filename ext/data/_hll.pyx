@@ -1,5 +1,8 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""The registers of a HyperLogLog, one byte each, to and from Redis' two encodings.
+# distutils: extra_compile_args = -ffp-contract=off
+"""The registers of a HyperLogLog, one byte each: its hash, its estimate, and Redis' two encodings.
+
+The flag above keeps the estimate the same on processors that can fuse operations on floats.
 
 The dense encoding has 6 bits per register, lowest bits first. The sparse one is a series of runs:
 
@@ -8,11 +11,20 @@ The dense encoding has 6 bits per register, lowest bits first. The sparse one is
     1vvvvvxx            x + 1 registers with the value v + 1
 """
 
+from libc.math cimport INFINITY, floor, sqrt
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memcmp, memset
+from libc.string cimport memcmp, memcpy, memset
+
+cdef extern from "platform.h":
+    uint64_t htole64(uint64_t bits)
+
+cdef extern from *:
+    int __builtin_ctzll(uint64_t bits)
 
 cdef enum:
-    REGISTERS = 1 << 14
+    PLACE_BITS = 14
+    REGISTERS = 1 << PLACE_BITS
+    RUN_MAX = 64 - PLACE_BITS + 1
     DENSE_BYTES = REGISTERS * 6 >> 3
     SPARSE_BYTES_MAX = 3000 - 16  # Redis' default for hll-sparse-max-bytes, less the header
     SPARSE_VALUE_MAX = 32
@@ -26,20 +38,95 @@ cdef unsigned char* checked(bytearray registers) except NULL:
     return registers
 
 
+cdef inline uint64_t word_at(const unsigned char* data, size_t size) noexcept:
+    """Up to eight bytes as a little-endian number."""
+    cdef uint64_t word = 0
+    memcpy(&word, data, size)
+    return htole64(word)
+
+
+cdef uint64_t hash_of(bytes element) noexcept:
+    """MurmurHash64A, with the seed of Redis."""
+    cdef const unsigned char* data = element
+    cdef size_t size = len(element), at
+    cdef uint64_t factor = 0xC6A4A7935BD1E995ULL, part
+    cdef uint64_t found = 0xADC83B19ULL ^ (size * factor)
+    for at in range(size // 8):
+        part = word_at(data + 8 * at, 8) * factor
+        found = (found ^ ((part ^ part >> 47) * factor)) * factor
+    if size % 8:
+        found = (found ^ word_at(data + size - size % 8, size % 8)) * factor
+    found = (found ^ found >> 47) * factor
+    return found ^ found >> 47
+
+
+cdef int offer_of(object element, int* run) except -1:
+    """Return the register that an element selects, and set `run` to the value that it offers."""
+    if type(element) is not bytes:
+        raise TypeError("an element must be bytes")
+    cdef uint64_t hashed = hash_of(element)
+    run[0] = __builtin_ctzll(hashed >> PLACE_BITS | <uint64_t> 1 << (RUN_MAX - 1)) + 1
+    return hashed & (REGISTERS - 1)
+
+
+def add(bytearray registers not None, list elements not None, /):
+    """Add elements, and return whether a register has changed."""
+    cdef unsigned char* out = checked(registers)
+    cdef bint is_new = False
+    cdef int place, run
+    for element in elements:
+        place = offer_of(element, &run)
+        if out[place] < run:
+            out[place], is_new = run, True
+    return is_new
+
+
+def add_dense(bytes value not None, list elements not None, /):
+    """Add elements to a value that ends with the dense encoding.
+
+    Returns a changed copy, or None if no register would change.
+    """
+    cdef Py_ssize_t header = len(value) - DENSE_BYTES
+    if header < 0:
+        raise ValueError("the value is too short")
+    cdef unsigned char* body = <unsigned char*> value + header
+    cdef bytearray changed = None
+    cdef int at, shift, both, run
+    for element in elements:
+        at = 6 * offer_of(element, &run)
+        at, shift = at >> 3, at & 7
+        both = body[at] | (body[at + 1] << 8 if shift > 2 else 0)
+        if both >> shift & 63 >= run:
+            continue
+        if changed is None:
+            changed = bytearray(value)
+            body = <unsigned char*> changed + header
+        both = both & ~(63 << shift) | run << shift
+        body[at] = both & 255
+        if shift > 2:
+            body[at + 1] = both >> 8
+    return changed
+
+
 def merge_dense(bytearray registers not None, bytes data not None, /):
     """Raise each register to its value in `data`. Returns False if that is malformed."""
     cdef unsigned char* out = checked(registers)
     cdef const unsigned char* source = data
-    cdef uint32_t four
-    cdef int first, at
+    cdef uint64_t new, old, is_higher
+    cdef int first
     if len(data) != DENSE_BYTES:
         return False
-    for first in range(0, REGISTERS, 4):
-        four = source[0] | source[1] << 8 | source[2] << 16
-        source += 3
-        for at in range(first, first + 4):
-            out[at] = max(out[at], four & 63)
-            four >>= 6
+    for first in range(0, REGISTERS, 8):
+        # Spread six bytes over eight, and compare all of them in one subtraction.
+        new = word_at(source, 4) | word_at(source + 4, 2) << 32
+        new = new & 0xFFFFFFULL | (new & 0xFFFFFF000000ULL) << 8
+        new = new & 0x00000FFF00000FFFULL | (new & 0x00FFF00000FFF000ULL) << 4
+        new = new & 0x003F003F003F003FULL | (new & 0x0FC00FC00FC00FC0ULL) << 2
+        old = word_at(out + first, 8)
+        is_higher = ((new | 0x4040404040404040ULL) - old) & 0x4040404040404040ULL
+        new = htole64(old ^ ((old ^ new) & (is_higher - (is_higher >> 6))))
+        memcpy(out + first, &new, 8)
+        source += 6
     return True
 
 
@@ -105,12 +192,59 @@ def encode_sparse(bytearray registers not None, /):
     return out[:size]
 
 
-def histogram(bytearray registers not None, /):
-    """How many registers hold each value from 0 to 63."""
-    cdef const unsigned char* source = checked(registers)
+def estimate(bytearray registers not None, /):
+    """Estimate the number of elements from the registers (Ertl, arXiv:1702.01284)."""
     cdef int counts[64]
-    cdef int at
-    memset(counts, 0, sizeof(counts))
-    for at in range(REGISTERS):
-        counts[source[at] & 63] += 1
-    return [counts[at] for at in range(64)]
+    cdef int run
+    count_values(checked(registers), counts)
+    cdef double size = REGISTERS
+    cdef double total = size * tau((size - counts[<int> RUN_MAX]) / size)
+    for run in reversed(range(1, RUN_MAX)):
+        total = (total + counts[run]) * 0.5
+    total += size * sigma(counts[0] / size)
+    return int(floor(0.721347520444481703680 * size * size / total + 0.5))
+
+
+cdef void count_values(const unsigned char* registers, int* counts) noexcept:
+    """Count how many registers hold each value from 0 to 63."""
+    cdef int lanes[8][64]  # with one table, each increment would wait for the one before
+    cdef uint64_t word
+    cdef int first, lane, value, zeros = 0
+    memset(lanes, 0, sizeof(lanes))
+    for first in range(0, REGISTERS, 8):
+        word = word_at(registers + first, 8)
+        if word == 0:
+            zeros += 8
+            continue
+        for lane in range(0, 8, 2):
+            lanes[lane][word & 63] += 1
+            lanes[lane + 1][word >> 8 & 63] += 1
+            word >>= 16
+    for value in range(64):
+        counts[value] = 0 if value else zeros
+        for lane in range(8):
+            counts[value] += lanes[lane][value]
+
+
+cdef double sigma(double x) noexcept:
+    cdef double y = 1.0, z = x, before = -1.0
+    if x == 1:
+        return INFINITY
+    while z != before:
+        x *= x
+        before = z
+        z += x * y
+        y += y
+    return z
+
+
+cdef double tau(double x) noexcept:
+    cdef double y = 1.0, z = 1 - x, before = -1.0
+    if x == 0 or x == 1:
+        return 0.0
+    while z != before:
+        x = sqrt(x)
+        before = z
+        y *= 0.5
+        z -= (1 - x) * (1 - x) * y
+    return z / 3

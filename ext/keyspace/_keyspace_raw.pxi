@@ -137,10 +137,12 @@ cdef object packed_raw(RawText text):
 
 
 def raw_string(stored, /):
-    """A long packed str as a raw text that shares its bytes, or None for any other value."""
+    """Long bytes or a long packed string as a raw text that shares them, and otherwise None."""
+    if type(stored) is bytes and PyBytes_GET_SIZE(stored) >= RAW_BYTES_MIN:
+        return raw_text_in(stored, PyBytes_AS_STRING(stored), PyBytes_GET_SIZE(stored))
     cdef int header = header_size(<PyObject*> stored)
     cdef packed_value* held = <packed_value*> stored
-    if not header or held.data[0] not in (STR_16, STR_32):
+    if not header or held.data[0] not in (STR_16, STR_32, BIN_16, BIN_32):
         return None
     return raw_text_in(stored, <const char*> held.data + header, held.size - header)
 

@@ -6,6 +6,8 @@
 #
 # A keyspace whose `warm_max` is negative packs nothing, and its strings are not changed in place.
 
+from cpython.buffer cimport PyBuffer_FillInfo
+
 cdef extern from "packed_value.h":
     ctypedef struct packed_value:
         unsigned int size
@@ -54,6 +56,7 @@ cdef object type_of(PyObject* value):
 
 @cython.final
 @cython.no_gc
+@cython.freelist(4)
 cdef class StringView:
     """The bytes of a string in any of its forms. Only a non-ASCII str is copied."""
 
@@ -61,7 +64,15 @@ cdef class StringView:
     cdef const char* data
     cdef readonly Py_ssize_t size
 
-    def __cinit__(self, value, /):
+    def __init__(self, value, /):
+        if self.owner is not None:  # a buffer may point to its bytes
+            raise TypeError("a view is made only once")
+        self.show(value)
+
+    def __getbuffer__(self, Py_buffer* view, int flags):
+        PyBuffer_FillInfo(view, self, <void*> self.data, self.size, True, flags)
+
+    cdef int show(self, object value) except -1:
         cdef int header = header_size(<PyObject*> value)
         if header:
             self.data = <const char*> (<packed_value*> value).data + header
@@ -75,6 +86,7 @@ cdef class StringView:
                 value = escaped_encode(scalar_text(value) if is_tagged_scalar(value) else value)
             self.data, self.size = PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value)
         self.owner = value
+        return 0
 
     def part(self, start, stop, /):
         """The bytes from `start` up to `stop`, clamped to the string."""
@@ -99,7 +111,9 @@ cdef StringView view_of(Keyspace data, object key):
             data.insert(key, value)
     elif type(value) is not bytes and not header_size(found):
         return None
-    return StringView(value)
+    cdef StringView view = StringView.__new__(StringView)
+    view.show(value)
+    return view
 
 
 cdef bint pack_unshared(Keyspace data, object key) except -1:

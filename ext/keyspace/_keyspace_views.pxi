@@ -439,13 +439,11 @@ cdef class PackedSortedSet(PackedView):
         cdef Cursor at = self.find(member)
         return None if at is NULL else score_at(after_text(at))
 
-    def rank(self, member, /):
-        cdef Cursor at = self.find(member)
+    def place(self, str member not None, double score, /):
+        """The rank of a member that has this score."""
         cdef Text text
-        if at is NULL:
-            return None
-        text = text_at(at)
-        return self.place_of(score_at(after_text(at)), &text, False)
+        _owner = encoded(member, &text)
+        return self.place_of(score, &text, False)
 
     def flat(self, Py_ssize_t start, Py_ssize_t stop, bint backwards=False, /):
         return self.listed(start, stop, True, backwards)
@@ -511,6 +509,34 @@ cdef class PackedSortedSet(PackedView):
         self.splice(self.entry(start), self.entry(start + count), 0, -count)
         self.save()
         return count
+
+
+def spliced_block(block, Py_ssize_t start, Py_ssize_t stop, tuple added not None, /):
+    """A copy of a long list's block, in which `added` replaces the elements of a slice.
+
+    Returns None if the caller must unpack it: for anything but texts, or if it gets too large.
+    """
+    cdef PackedView view = PackedList.__new__(PackedList)
+    cdef Py_ssize_t gap_bytes = 0, cost
+    cdef Text text
+    if not is_packed(<PyObject*> block) or attach(view, block) < 0:
+        return None
+    cost = (view.end - view.first) + ELEMENT_COST * (view.count + len(added))
+    for word in added:
+        if not is_ascii(word):
+            return None
+        _owner = encoded(word, &text)
+        gap_bytes += packed_size(text)
+    if not 0 <= start <= stop <= view.count or cost + gap_bytes > sizes.packed_cost_max:
+        return None
+
+    cdef unsigned char* at = view.splice(
+        view.entry(start), view.entry(stop), gap_bytes, len(added) - (stop - start)
+    )
+    for word in added:
+        _owner = encoded(word, &text)
+        at = write_text(at, text)
+    return view.packed
 
 
 cdef PackedView blank_view(int code):

@@ -77,8 +77,8 @@ class Thresholds(ReplicatedThresholds):
     open_loans_max = 4  # the records of a large container that a loop may hold at little cost
     lrem_moves_per_element_max = 16  # beyond that, LREM rebuilds the list
     random_rank_share = 100  # to draw more than one member in so many, ZRANDMEMBER lists all
-    geo_nearest_share = 20  # to find more than one place in so many, a search scans them all
-    geo_square_members_max = 24  # a square with more is divided
+    geo_nearest_share = 100  # to find more than one place in so many, a search scans them all
+    geo_square_members_max = 64  # a square with more is divided
     scan_step_keys = 16 * KIB  # with more, a scan begins before its index is complete
     dumped_stream_entries_max = 50_000  # a longer stream is dumped in steps
 

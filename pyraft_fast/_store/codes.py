@@ -17,7 +17,7 @@ enum is written as its value.
 ext/snapshot writes the same forms straight from the stored values, so change both together.
 """
 
-from collections.abc import Callable, Generator, Hashable, Iterator
+from collections.abc import Callable, Generator, Hashable, Iterable, Iterator
 from contextlib import suppress
 from itertools import chain
 from operator import index
@@ -265,9 +265,8 @@ def clone(value: Any, takes_enums: bool = True) -> Any:
         return value.copy()
     if kind is ExpiringHash:
         return ExpiringHash.of_flat([clone(part, takes_enums) for part in value.flat()])
-    if kind in (RedisList, LongList, RedisSet) and _LEAVES.issuperset(map(type, value)):
-        return value.copy()
-    if kind is dict and _LEAVES.issuperset(map(type, chain(value, value.values()))):
+    elements = _elements_of(value)
+    if elements is not None and _LEAVES.issuperset(map(type, elements)):
         return value.copy()
 
     # Copy anything else by encoding and decoding it, which also checks that it can be stored.
@@ -278,6 +277,17 @@ def clone(value: Any, takes_enums: bool = True) -> Any:
                 raise CommandError(f"a value of type {type(part).__name__} cannot be stored")
             flat[at] = scalar
     return _untag_whole(flat)
+
+
+def _elements_of(value: object) -> Iterable[object] | None:
+    """Those parts of a list, set or hash that may be containers, or None for another type."""
+    if type(value) is dict:
+        return chain(value, value.values())
+    if type(value) is LongList:
+        return value.unpacked_elements()
+    if type(value) is RedisSet:
+        return value.items
+    return value if type(value) is RedisList else None
 
 
 def _is_plain_tree(node: TreeNode, depth: int) -> bool:

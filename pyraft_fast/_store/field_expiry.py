@@ -113,6 +113,9 @@ class FieldExpiry:
         deadline = value.deadline(field)
         return deadline is not None and self._store.is_due(deadline)
 
+    def has_due(self, value: ExpiringHash) -> bool:
+        return value.field_deadlines.has_due(self._store.now_ms, self._store.wall_ms)
+
     def count_due(self, value: ExpiringHash) -> int:
         """How many fields have expired that the log has not removed yet."""
         return value.field_deadlines.count_due(*self._clocks())
@@ -144,12 +147,12 @@ class FieldExpiry:
     def visible(self, value: ExpiringHash, fields: Iterable[Any] | None = None) -> dict[Any, Any]:
         """Return the hash as a read should see it, without its expired fields.
 
-        If `fields` is given, the result has only those. It may be `value` itself: do not change it.
+        If `fields` is given, only those count. It may be `value` itself: do not change it.
         """
+        if not self.has_due(value):
+            return value
         if fields is not None:
             return {f: value[f] for f in fields if f in value and not self.is_due(value, f)}
-        if not value.field_deadlines.has_due(*self._clocks()):
-            return value
         return value.field_deadlines.without_due(value, *self._clocks())
 
     # Writes
@@ -160,6 +163,8 @@ class FieldExpiry:
         This never removes the key. The caller must first deal with a hash whose fields have all
         expired, as `Store.find_for_write` does.
         """
+        if not self.has_due(value):
+            return
         due = [field for field in fields if self.is_due(value, field)]
         for field in due:
             value.pop(field, None)

@@ -22,8 +22,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, Final, Protocol
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._native._elements import EARLY_END, HashOrder
-from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._native._elements import EARLY_END, HashOrder, text_chars
 from pyraft_fast._store import rules
 from pyraft_fast._store.background_jobs import BackgroundJobs
 from pyraft_fast._store.behaviour import Behaviour
@@ -56,17 +55,6 @@ def elements_of(value: object) -> dict[Any, Any] | None:
     if isinstance(value, RedisSet):
         return value.places
     return value.scores if isinstance(value, SortedSet) else None
-
-
-def _is_long(source: dict[Any, Any]) -> bool:
-    """Whether a collection has too much text for one reply, however few its elements are."""
-    chars = 0
-    for element, value in source.items():
-        if isinstance(element, str):
-            chars += len(element)
-        if isinstance(value, (str, RawText, bytes)):
-            chars += len(value)
-    return chars > thresholds.whole_scan_chars_max
 
 
 def whole_order(names: dict[Any, Any]) -> HashOrder:
@@ -147,9 +135,10 @@ class Scans:
             return 0, list(value)
         if len(source) > thresholds.whole_scan_elements_max:
             return self._step(key, source, cursor, count)
-        if _is_long(source) and self._store.allows(rules.PAGED_LONG_ELEMENTS):
+        is_long = text_chars(source) > thresholds.whole_scan_chars_max  # too much for one reply
+        if is_long and self._store.allows(rules.PAGED_LONG_ELEMENTS):
             return repeatable_page(whole_order(source), source, cursor, count)
-        return 0, list(value)
+        return 0, value.items.copy() if type(value) is RedisSet else list(value)
 
     def second_passed(self) -> None:
         """Drop indexes that are unused or whose collection is gone."""

@@ -9,6 +9,7 @@ Error messages match Redis 7.0. This module knows nothing about nodes or keys.
 
 import re
 from collections.abc import Callable, Mapping, Sequence, Set
+from math import isinf
 from typing import Any, Final
 
 from pyraft_fast._base.limits import GLOB_STEPS_MAX
@@ -106,16 +107,15 @@ def integer(word: object, error: str = NOT_INTEGER) -> int:
         value = natural(word)
         if value >= 0:
             return value
-        if word == "-1":  # the end of most ranges
-            return -1
+        value = natural(word[1:]) if word.startswith("-") else -1
+        if value > 0:
+            return -value
         try:
             value = int(word)
         except ValueError:
             raise CommandError(error) from None
         if str(value) != word:  # refuses "+1", "01", " 1", "1_0" and digits beyond ASCII
             raise CommandError(error)
-        if len(word) <= INTEGER_CHARS_SURE:
-            return value
     if not is_int64(value):
         raise CommandError(error)
     return value
@@ -172,7 +172,7 @@ def _float_of(word: str, error: str) -> float:
         value = float.fromhex(low) if "x" in low else float(low)
     except ValueError, OverflowError:
         raise CommandError(error) from None
-    if value in (float("inf"), float("-inf")) and "inf" not in low:
+    if isinf(value) and "inf" not in low:
         raise CommandError(error)
     if value == 0 and "x" not in low and low.partition("e")[0].strip("+-.0") != "":
         raise CommandError(error)
@@ -213,8 +213,16 @@ def glob(pattern: str) -> Callable[[object], bool]:
     return lambda word: fits(word if isinstance(word, str) else str(word))
 
 
+def matching(pattern: str, words: Sequence[Any]) -> Sequence[Any]:
+    """The words that match a glob. Raises CommandError as its test does."""
+    return words if pattern == "*" else list(filter(glob(pattern), words))
+
+
 def read_cursor(word: object, is_newer: bool) -> int:
     """Read a SCAN cursor: an unsigned 64-bit integer, parsed like C's `strtoul`."""
+    whole = natural(word) if type(word) is str else -1
+    if whole >= 0:
+        return whole
     found = (_NEWER_CURSOR if is_newer else _CURSOR).match(str(word))
     if found is None or int(found[2] or "0") >= 2**64:
         raise CommandError("invalid cursor")

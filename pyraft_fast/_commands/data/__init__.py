@@ -5,7 +5,7 @@ The replies are Redis' own. These things differ from what a reader of Redis' sou
 - The log has the command, and not its effect. Redis replicates SPOP as an SREM of the member that
   it took, but here every node runs SPOP and must take the same one. So a write takes its time from
   the store and its random numbers from `context.random`, and never depends on the order of a Python
-  set. Even arithmetic is our own where C's differs between machines (`longdouble`, `trigonometry`).
+  set. Even arithmetic is our own where C's differs between machines (`longdouble`, `_geo`).
 - A read runs on one node, so it must change nothing. It hides an expired key, and leaves its
   removal to the log. But a write script or handler may call a read, and then every node runs it.
 - Old behaviour stays next to its fix, as in `if store.level >= rules.NEWER_ERRORS`, because nodes

@@ -5,7 +5,7 @@ re-encoding a bitmap would cost far more than changing a bit.
 """
 
 from collections.abc import Hashable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._commands.data import costs
@@ -13,6 +13,7 @@ from pyraft_fast._commands.data.strings import find_string, overwrite, shown, si
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._commands.syntax import Keys
+from pyraft_fast._native._bits import combine, count_bits, field_patch, find_bit, read_field
 from pyraft_fast._native._keyspace import StringView
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Key, Store
@@ -27,9 +28,6 @@ _NOT_TYPE: Final = (
     "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
 )
 _COUNTED_AT: Final = 2  # the index of the first word of BITCOUNT's range
-_FIELD_BYTES_MAX: Final = 9  # an unaligned 64-bit field spans this many
-_SEARCH_BITS: Final = 1 << 15  # BITPOS looks at this many at a time
-_INVERTED: Final = bytes(255 - byte for byte in range(256))
 
 
 def bytes_of(value: object) -> bytes:
@@ -54,9 +52,10 @@ def _has_bit(context: Context, words: Words) -> object:
     store, key = context.store, words[1]
     bit = integer(words[3], _NOT_BIT)
     # Otherwise the write would lengthen the value, or turn a text into bytes.
-    if store.kind(key) is bytes and _bit_offset(words[2]) >> 3 < find_string(store, key).size:
-        return bit if do_getbit(context, words) == bit else NotImplemented
-    return NotImplemented
+    if store.kind(key) is not bytes:
+        return NotImplemented
+    data, offset = find_string(store, key), _bit_offset(words[2])
+    return bit if offset >> 3 < data.size and read_field(data, offset, 1) == bit else NotImplemented
 
 
 @COMMANDS.write(
@@ -78,35 +77,30 @@ def do_setbit(context: Context, words: Words) -> int:
     if bit not in (0, 1):
         raise CommandError(_NOT_BIT)
     size = size_for_write(store, key)
-    place, mask = offset >> 3, 0x80 >> (offset & 7)
-    before = _byte_at(store, key, place)
-    was = 1 if before & mask else 0
-    if place >= size or was != bit or store.kind(key) is not bytes:
-        after = before | mask if bit else before & ~mask
-        overwrite(store, key, place, bytes((after,)), as_text=False)
+    was = read_field(find_string(store, key), offset, 1)
+    if offset >> 3 >= size or was != bit or store.kind(key) is not bytes:
+        _write_field(store, key, offset, 1, bit)
     return was
 
 
-def _byte_at(store: Store, key: Key, place: int) -> int:
-    part = find_string(store, key).part(place, place + 1)
-    return part[0] if part else 0
+def _write_field(store: Store, key: Key, offset: int, width: int, value: int) -> None:
+    patch = field_patch(find_string(store, key), offset, width, value)
+    overwrite(store, key, offset >> 3, patch, as_text=False)
 
 
 @COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.", fast=True)
 def do_getbit(context: Context, words: Words) -> int:
     offset = _bit_offset(words[2])
-    return _byte_at(context.store, words[1], offset >> 3) >> (7 - (offset & 7)) & 1
+    return read_field(find_string(context.store, words[1]), offset, 1)
 
 
-class _Span(NamedTuple):
-    """The bits from `start` up to, but not including, `stop`."""
+def _span(words: Words, at: int, size: int) -> tuple[int, int]:
+    """Parse start, end and unit, beginning at word `at`, for a string of `size` bytes.
 
-    start: int
-    stop: int
-
-
-def _span(words: Words, at: int, size: int) -> _Span:
-    """Parse start, end and unit, beginning at word `at`, for a string of `size` bytes."""
+    Returns the first bit, and the one after the last.
+    """
+    if len(words) <= at:
+        return 0, 8 * size
     unit = 8
     first = integer(words[at])
     if len(words) > at + 2:
@@ -117,11 +111,11 @@ def _span(words: Words, at: int, size: int) -> _Span:
     total = size * 8 // unit
     last = integer(words[at + 1]) if len(words) > at + 1 else total - 1
     if at == _COUNTED_AT and first < 0 and last < 0 and first > last:
-        return _Span(0, 0)  # BITPOS differs: it still looks at the first byte
+        return 0, 0  # BITPOS differs: it still looks at the first byte
     first = max(0, first + total) if first < 0 else first
     last = max(0, last + total) if last < 0 else last
     last = min(last, total - 1)
-    return _Span(first * unit, (last + 1) * unit) if first <= last else _Span(0, 0)
+    return (first * unit, (last + 1) * unit) if first <= last else (0, 0)
 
 
 def _check_span(store: Store, words: Words, at: int) -> None:
@@ -132,13 +126,6 @@ def _check_span(store: Store, words: Words, at: int) -> None:
         if at == _COUNTED_AT:
             integer(words[at + 1])  # BITCOUNT reads the end before the unit
         _span(words, at, 0)
-
-
-def _number(data: StringView, span: _Span) -> int:
-    """The bits of a span as one integer."""
-    part = data.part(span.start >> 3, (span.stop + 7) >> 3)
-    value = int.from_bytes(part, "big") >> (-span.stop & 7)
-    return value & ((1 << (span.stop - span.start)) - 1) if span.start & 7 else value
 
 
 @COMMANDS.read(
@@ -155,8 +142,8 @@ def do_bitcount(context: Context, words: Words) -> int:
     data = find_string(context.store, words[1])
     if len(words) == 3:
         raise syntax_error()
-    span = _span(words, _COUNTED_AT, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
-    return _number(data, span).bit_count()
+    start, stop = _span(words, _COUNTED_AT, data.size)
+    return count_bits(data, start, stop) if start < stop else 0
 
 
 @COMMANDS.read(
@@ -174,17 +161,11 @@ def do_bitpos(context: Context, words: Words) -> int:
     if not context.store.has(words[1]):
         return -1 if bit else 0
     data = find_string(context.store, words[1])
-    span = _span(words, 3, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
-    if span.start == span.stop:
+    start, stop = _span(words, 3, data.size)
+    if start == stop:
         return -1
-    for start in range(span.start, span.stop, _SEARCH_BITS):
-        stop = min(start + _SEARCH_BITS, span.stop)
-        wanted = _number(data, _Span(start, stop))
-        if not bit:
-            wanted ^= (1 << (stop - start)) - 1
-        if wanted:
-            return stop - wanted.bit_length()
-    return -1 if bit or len(words) > 4 else span.stop  # a string is followed by zeros
+    found = find_bit(data, bit == 1, start, stop)
+    return found if found >= 0 or bit or len(words) > 4 else stop  # a string is followed by zeros
 
 
 def _xor_keys(keys: Words) -> list[Hashable]:
@@ -215,49 +196,28 @@ def do_bitop(context: Context, words: Words) -> int:
     if name == "NOT" and len(keys) > 1:
         raise CommandError("BITOP NOT must be called with a single source key.")
     known = {key: _operand(store, key) for key in dict.fromkeys(keys)}
-    size = max(map(len, known.values()))
+    size = max([data.size for data in known.values()])
     if not size:
         store.delete(target)
         return 0
-    if name == "NOT":
-        result = known[keys[0]].translate(_INVERTED)
-    else:
-        sources = [known[key] for key in (_xor_keys(keys) if name == "XOR" else known)]
-        result = _combined(name, sources).to_bytes(size, "little")
-    store.put(target, result)
+    sources = [known[key] for key in (_xor_keys(keys) if name == "XOR" else known)]
+    store.put(target, combine(name, sources, size))
     return size
 
 
-def _operand(store: Store, key: Key) -> bytes:
-    """A bitmap that came by SET is a str, which its view encodes only once."""
-    size = size_for_write(store, key)
-    return find_string(store, key).part(0, size)
+def _operand(store: Store, key: Key) -> StringView:
+    store.has_for_write(key)  # removes a value that has expired
+    return find_string(store, key)
 
 
-def _combined(name: str, sources: list[bytes]) -> int:
-    """Combine the strings shortest first, so the work is proportional to their total size."""
-    sources.sort(key=len)
-    total = int.from_bytes(sources[0], "little") if sources else 0
-    for source in sources[1:]:
-        number = int.from_bytes(source, "little")
-        if name == "AND":
-            total &= number
-        elif name == "OR":
-            total |= number
-        else:
-            total ^= number
-    return total
-
-
-class _Step(NamedTuple):
+class _Step:
     """One GET, SET or INCRBY of BITFIELD."""
 
-    name: str
-    signed: bool
-    width: int
-    offset: int
-    value: int
-    overflow: str
+    def __init__(
+        self, name: str, signed: bool, width: int, offset: int, value: int, overflow: str
+    ) -> None:
+        self.name, self.signed, self.width, self.offset = name, signed, width, offset
+        self.value, self.overflow = value, overflow
 
 
 def _read_type(word: object) -> tuple[bool, int]:
@@ -292,21 +252,8 @@ def _read_steps(words: Words) -> list[_Step]:
 
 def _get(data: StringView, step: _Step) -> int:
     """Read a step's integer. Bits past the end of the string are zero."""
-    first = step.offset >> 3
-    part = data.part(first, first + _FIELD_BYTES_MAX).ljust(_FIELD_BYTES_MAX, b"\0")
-    shift = 8 * _FIELD_BYTES_MAX - (step.offset & 7) - step.width
-    value = int.from_bytes(part, "big") >> shift & ((1 << step.width) - 1)
+    value = read_field(data, step.offset, step.width)
     return value - (1 << step.width) if step.signed and value >> (step.width - 1) else value
-
-
-def _set(store: Store, key: Key, step: _Step, value: int) -> None:
-    """Write a step's integer. The string must already be long enough."""
-    first, last = step.offset >> 3, (step.offset + step.width - 1) >> 3
-    shift = -(step.offset + step.width) & 7
-    mask = (1 << step.width) - 1
-    old = int.from_bytes(find_string(store, key).part(first, last + 1), "big")
-    new = (old & ~(mask << shift)) | ((value & mask) << shift)
-    overwrite(store, key, first, new.to_bytes(last + 1 - first, "big"), as_text=False)
 
 
 def _fitted(step: _Step, value: int) -> int | None:
@@ -333,16 +280,19 @@ def _change(store: Store, key: Key, step: _Step) -> int | None:
     value = _fitted(step, wanted)
     if value is None:
         return None
-    _set(store, key, step, value)
+    _write_field(store, key, step.offset, step.width, value & ((1 << step.width) - 1))
     return value if step.name == "INCRBY" else old
 
 
 def _only_reads(context: Context, words: Words) -> Any:
     """Answer a BITFIELD that only has GETs, since it changes nothing."""
-    steps = _read_steps(words)
+    return _read_only(context.store, words[1], _read_steps(words))
+
+
+def _read_only(store: Store, key: Key, steps: list[_Step]) -> Any:
     if any(step.name != "GET" for step in steps):
         return NotImplemented
-    data = find_string(context.store, words[1])
+    data = find_string(store, key)
     return [_get(data, step) for step in steps]
 
 
@@ -364,12 +314,10 @@ def _bitfield_access(words: Words) -> str:
     events=events.set_bits,
 )
 def do_bitfield(context: Context, words: Words) -> object:
-    answer = _only_reads(context, words)
+    store, key, steps = context.store, words[1], _read_steps(words)
+    answer = _read_only(store, key, steps)
     if answer is not NotImplemented:
         return answer
-    store = context.store
-    steps = _read_steps(words)
-    key = words[1]
     size = max((s.offset + s.width + 7) >> 3 for s in steps if s.name != "GET")
     # As in Redis, the string grows even if every step overflows and fails.
     overwrite(store, key, max(size, size_for_write(store, key)), b"", as_text=False)

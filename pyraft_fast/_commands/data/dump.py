@@ -25,6 +25,8 @@ from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._native._keyspace import StringView
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value, refuse_unlisted, seal, sealed_pieces
@@ -61,11 +63,11 @@ def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
     """Convert the result of `codes.freeze` to an RDB value. Raises CommandError."""
     try:
         if code == codes.HASH:
-            return HASH, {shown(field): shown(text) for field, text in plain.items()}
+            return HASH, dict(zip(map(shown, plain), map(shown, plain.values()), strict=True))
         if code == codes.EXPIRING_HASH:
             return HASH, _expiring_fields(plain, shift_ms)
         if code in (codes.LIST, codes.SET) or (type(plain) is list and code == codes.PLAIN):
-            return SET if code == codes.SET else LIST, [shown(item) for item in plain]
+            return SET if code == codes.SET else LIST, list(map(shown, plain))
         if code == codes.PLAIN:
             return STRING, shown(plain)
     except WrongType:
@@ -250,6 +252,7 @@ RESTORE_WORDS: Final = (
     complexity=LINEAR,
     price=costs.all_elements(40),
     events=events.restored,
+    values=slice(3, 4),
 )
 @COMMANDS.write(
     f"RESTORE {RESTORE_WORDS}",
@@ -261,6 +264,7 @@ RESTORE_WORDS: Final = (
     complexity=LINEAR,
     price=costs.all_elements(40),
     events=events.restored,
+    values=slice(3, 4),
 )
 def do_restore(context: Context, words: Words) -> Status:
     store = context.store
@@ -271,7 +275,8 @@ def do_restore(context: Context, words: Words) -> Status:
     ttl_ms = integer(words[2])
     if ttl_ms < 0:
         raise CommandError("Invalid TTL value, must be >= 0")
-    payload = raw(str(words[3]))
+    word = words[3]
+    payload = bytes(StringView(word)) if type(word) is RawText else raw(str(word))
     try:
         value = _restored(store, key, payload)
     except BadPayload:

@@ -1,68 +1,66 @@
-"""Geo commands. A location is a sorted set member whose score is its `geohash`."""
+"""Geo commands. A location is a sorted set member whose score encodes its coordinates (`_geo`)."""
 
-import math
-from collections.abc import Callable, Hashable, Iterator
-from fractions import Fraction
-from itertools import islice
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Hashable
+from operator import itemgetter
+from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.data import costs, longdouble, trigonometry
+from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.geo_nearest import nearest
-from pyraft_fast._commands.data.geohash import (
-    LATITUDE_MAX,
-    LONGITUDE_MAX,
-    Area,
-    Trigonometry,
-    decode,
-    distance,
-    distance_within,
-    encode,
-    letters,
-    ranges,
+from pyraft_fast._commands.data.zsets import (
+    Ranked,
+    do_zadd,
+    keeps_all_scores,
+    ranks_of,
+    score_of,
+    scores_of,
+    zset_or_view,
 )
-from pyraft_fast._commands.data.zsets import do_zadd, keeps_all_scores, zset
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.syntax import Keys
+from pyraft_fast._native._geo import (
+    LATITUDE_MAX,
+    LONGITUDE_MAX,
+    Area,
+    decode,
+    distance,
+    encode,
+    letters,
+)
 from pyraft_fast._store.store import Context, Store
 from pyraft_fast._store.types import SortedSet
-from pyraft_fast._store.words import Handler, Reply, Words, integer, number, option, syntax_error
+from pyraft_fast._store.words import Handler, Words, integer, number, option, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, Digits
 
 COMMANDS: Final = Commands("geo")
 
 _METERS: Final = {"M": 1.0, "KM": 1000.0, "FT": 0.3048, "MI": 1609.34}
-_SHOWN: Final = ("WITHDIST", "WITHHASH", "WITHCOORD")
-SCANNED_MAX: Final = 250_000  # locations per search, which takes about two seconds
+_SEARCH_OPTION_WORDS: Final = {"FROMMEMBER": 2, "FROMLONLAT": 3, "BYRADIUS": 3, "BYBOX": 4}
+SCANNED_MAX: Final = 250_000  # locations per search
 _TOO_MANY: Final = (
     f"there are more than {SCANNED_MAX} places around: search a smaller area, or use COUNT n ANY"
 )
 _SIZE_MAX: Final = 1e9  # meters; larger than the earth
-_OPTION_WORDS_MAX: Final = 4
 _STEP_MEMBERS: Final = 1024  # fetched from the sorted set at a time
+_DISTANCE: Final = itemgetter(0)
 
-
-class _Hit(NamedTuple):
-    member: str
-    score: float
-    distance: float  # in the requested unit
-    place: tuple[float, float]
+Hit = Any  # a member's distance in the requested unit, its name, and its score
 
 
 class _Search:
     """The parameters of a search, filled in as its arguments are parsed."""
 
-    def __init__(self, value: SortedSet | None, may_store: bool) -> None:
+    def __init__(self, value: Ranked | None, may_store: bool) -> None:
         self.value = value
         self.may_store = may_store
-        self.given: set[str] = set()  # the options for center and shape seen so far
+        self.center_option = self.shape_option = ""  # those that GEOSEARCH has been given
         self.place = (0.0, 0.0)
         self.width = self.height = 0.0  # meters
         self.is_box = False
         self.meters = 1.0  # per unit
-        self.shown: set[str] = set()
+        self.shown: list[str] = []
         self.order = ""
         self.count = 0
         self.is_any = False
@@ -76,69 +74,76 @@ class _Search:
 
 
 def _unit(word: object) -> float:
-    if option(word) not in _METERS:
+    meters = _METERS.get(option(word))
+    if meters is None:
         raise CommandError("unsupported unit provided. please use M, KM, FT, MI")
-    return _METERS[option(word)]
+    return meters
 
 
-def _point(words: Words) -> tuple[float, float]:
-    longitude, latitude = number(words[0]), number(words[1])
+def _point(words: Words, at: int) -> tuple[float, float]:
+    longitude, latitude = number(words[at]), number(words[at + 1])
     if abs(longitude) > LONGITUDE_MAX or abs(latitude) > LATITUDE_MAX:
         raise CommandError(f"invalid longitude,latitude pair {longitude:.6f},{latitude:.6f}")
     return longitude, latitude
 
 
-def _point_of(value: SortedSet | None, member: str) -> tuple[float, float]:
+def _point_of(value: Ranked | None, member: object) -> tuple[float, float]:
     """A member's coordinates, or an arbitrary point if the key is missing."""
     if value is None:
         return 0.0, 0.0
-    score = value.score(member)
+    score = score_of(value, member)
     if score is None:
         raise CommandError("could not decode requested zset member")
     return decode(score)
 
 
-def _show_place(place: tuple[float, float]) -> list[Digits]:
-    return [Digits(longdouble.show(Fraction(part))) for part in place]
+def _show_place(score: float) -> list[Digits]:
+    return [Digits(f"{part:.17f}".rstrip("0").rstrip(".")) for part in decode(score)]
+
+
+def _keeps_all_places(context: Context, words: Words) -> object:
+    return keeps_all_scores(context, _as_zadd(words))
 
 
 @COMMANDS.write(
     "GEOADD key [NX|XX] [CH] longitude latitude member ...",
     "3.2.0",
     "Adds locations.",
-    idle=lambda context, words: keeps_all_scores(context, _as_zadd(words)),
+    idle=_keeps_all_places,
     level=2,
     repeatable=True,
     events=events.added_scores,
 )
-def do_geoadd(context: Context, words: Words) -> int | float | None:
+def do_geoadd(context: Context, words: Words) -> object:
     return do_zadd(context, _as_zadd(words))
 
 
 def _as_zadd(words: Words) -> Words:
     at = 2
+    options: list[str] = []
     while at < len(words) and option(words[at]) in ("NX", "XX", "CH"):
+        options.append(option(words[at]))
         at += 1
-    options = set(map(option, words[2:at]))
-    if (len(words) - at) % 3 or {"NX", "XX"} <= options:
+    if (len(words) - at) % 3 or ("NX" in options and "XX" in options):
         raise syntax_error()
-    pairs: list[Any] = []
+    zadd: list[Any] = ["zadd", words[1], *options]
     for place in range(at, len(words), 3):
-        pairs += (float(encode(*_point(words[place : place + 2]))), words[place + 2])
-    return ["zadd", words[1], *words[2:at], *pairs]
+        longitude, latitude = _point(words, place)
+        # A packed set takes only texts. A score is a whole number, which its digits give exactly.
+        zadd += [str(int(encode(longitude, latitude))), words[place + 2]]
+    return zadd
 
 
 @COMMANDS.read("GEOPOS key [member ...]", "3.2.0", "Returns longitudes and latitudes.")
-def do_geopos(context: Context, words: Words) -> list[Reply]:
-    value = zset(context.store.find(words[1])) or SortedSet()
-    scores = map(value.score, words[2:])
-    return [NIL_ARRAY if score is None else _show_place(decode(score)) for score in scores]
+def do_geopos(context: Context, words: Words) -> list[object]:
+    scores = scores_of(context.store, words, len(words))
+    return [NIL_ARRAY if score is None else _show_place(score) for score in scores]
 
 
 @COMMANDS.read("GEOHASH key [member ...]", "3.2.0", "Returns geohash strings.")
 def do_geohash(context: Context, words: Words) -> list[str | None]:
-    value = zset(context.store.find(words[1])) or SortedSet()
-    return [None if score is None else letters(score) for score in map(value.score, words[2:])]
+    scores = scores_of(context.store, words, len(words))
+    return [None if score is None else letters(score) for score in scores]
 
 
 @COMMANDS.read(
@@ -150,38 +155,35 @@ def do_geodist(context: Context, words: Words) -> str | None:
     if len(words) > 5:
         raise syntax_error()
     meters = _unit(words[4]) if len(words) == 5 else 1.0
-    value = zset(context.store.find(words[1])) or SortedSet()
-    first, second = value.score(words[2]), value.score(words[3])
+    first, second = scores_of(context.store, words, 4)
     if first is None or second is None:
         return None
-    return f"{distance(*decode(first), *decode(second), math) / meters:.4f}"
+    return f"{distance(first, second) / meters:.4f}"
 
 
-def _read_area(words: Words, request: _Search, is_box: bool) -> None:
+def _read_area(request: _Search, words: Words, at: int, is_box: bool) -> None:
     """Parse a radius, or a width and height, followed by the unit."""
-    sizes = []
-    for word, name in zip(words, ("width", "height") if is_box else ("radius",), strict=False):
-        sizes.append(number(word, f"need numeric {name}"))
-    if min(sizes) < 0:
+    width = number(words[at], "need numeric width" if is_box else "need numeric radius")
+    height = number(words[at + 1], "need numeric height") if is_box else width
+    if width < 0 or height < 0:
         what = "height or width" if is_box else "radius"
         raise CommandError(f"{what} cannot be negative")
-    request.meters = _unit(words[len(sizes)])
-    sizes = [min(size * request.meters, _SIZE_MAX) for size in sizes]
-    request.width, request.height = sizes[0], sizes[-1]
+    request.meters = _unit(words[at + (2 if is_box else 1)])
+    request.width = min(width * request.meters, _SIZE_MAX)
+    request.height = min(height * request.meters, _SIZE_MAX)
     request.is_box = is_box
 
 
-def _read_option(request: _Search, words: Words) -> int:
+def _read_option(request: _Search, name: str, words: Words, at: int) -> int:
     """Parse an option common to all searches. Returns the words consumed, or 0 for no match."""
-    name, left = option(words[0]), len(words) - 1
-    if name in _SHOWN:
-        request.shown.add(name)
+    if name in ("WITHDIST", "WITHHASH", "WITHCOORD"):
+        request.shown.append(name)
     elif name == "ANY":
         request.is_any = True
     elif name in ("ASC", "DESC"):
         request.order = name
-    elif name == "COUNT" and left >= 1:
-        request.count = integer(words[1])
+    elif name == "COUNT" and at + 1 < len(words):
+        request.count = integer(words[at + 1])
         if request.count <= 0:
             raise CommandError("COUNT must be > 0")
         return 2
@@ -190,49 +192,47 @@ def _read_option(request: _Search, words: Words) -> int:
     return 1
 
 
-def _read_store(request: _Search, words: Words) -> int:
+def _read_store(request: _Search, name: str, words: Words, at: int) -> int:
     """Like `_read_option`, for the options of GEORADIUS."""
-    name = option(words[0])
-    if name not in ("STORE", "STOREDIST") or len(words) < 2 or not request.may_store:
+    if name not in ("STORE", "STOREDIST") or at + 1 == len(words) or not request.may_store:
         return 0
-    request.target, request.stores_distance = words[1], name == "STOREDIST"
+    request.target, request.stores_distance = words[at + 1], name == "STOREDIST"
     return 2
 
 
-def _read_search(request: _Search, words: Words) -> int:
+def _read_search(request: _Search, name: str, words: Words, at: int) -> int:
     """Like `_read_option`, for the options of GEOSEARCH."""
-    name = option(words[0])
     if name == "STOREDIST" and request.may_store:
         request.stores_distance = True
         return 1
-    size, other = _SEARCH_OPTIONS.get(name, (0, ""))
-    if not size or len(words) < size or other in request.given:
+    size = _SEARCH_OPTION_WORDS.get(name, 0)
+    if not size or at + size > len(words):
         return 0
-    request.given.add(name)
-    if name == "FROMMEMBER":
-        request.place = _point_of(request.value, words[1])
-    elif name == "FROMLONLAT":
-        request.place = _point(words[1:])
+
+    if name in ("FROMMEMBER", "FROMLONLAT"):
+        if request.center_option not in ("", name):
+            return 0
+        request.center_option = name
+        is_member = name == "FROMMEMBER"
+        request.place = (
+            _point_of(request.value, words[at + 1]) if is_member else _point(words, at + 1)
+        )
     else:
-        _read_area(words[1:], request, name == "BYBOX")
+        if request.shape_option not in ("", name):
+            return 0
+        request.shape_option = name
+        _read_area(request, words, at + 1, name == "BYBOX")
     return size
 
 
-_SEARCH_OPTIONS: Final = {  # each option's word count, and the option it conflicts with
-    "FROMMEMBER": (2, "FROMLONLAT"),
-    "FROMLONLAT": (3, "FROMMEMBER"),
-    "BYRADIUS": (3, "BYBOX"),
-    "BYBOX": (4, "BYRADIUS"),
-}
-
-
-def _read_options(
-    request: _Search, words: Words, read_own: Callable[[_Search, Words], int]
-) -> None:
-    at = 0
+def _read_options(request: _Search, words: Words, at: int, is_radius: bool) -> None:
     while at < len(words):
-        rest = words[at : at + _OPTION_WORDS_MAX]
-        taken = _read_option(request, rest) or read_own(request, rest)
+        name = option(words[at])
+        taken = _read_option(request, name, words, at)
+        if not taken and is_radius:
+            taken = _read_store(request, name, words, at)
+        elif not taken:
+            taken = _read_search(request, name, words, at)
         if not taken:
             raise syntax_error()
         at += taken
@@ -248,82 +248,81 @@ def _check_count(request: _Search) -> None:
         raise CommandError("the ANY argument requires COUNT argument")
 
 
-def _members(
-    value: SortedSet, request: _Search, area: Area, squares: list[tuple[int, int]]
-) -> Iterator[tuple[str, float]]:
-    """Yield the members that may be in the result. Raises CommandError if there are too many."""
-    spans = [
-        [value.place_of_score(float(score), above=False) for score in square] for square in squares
-    ]
-    left = SCANNED_MAX
-    total = sum(stop - start for start, stop in spans)
-    if not request.is_any and total > left:
+def _hits(ranks: Any, request: _Search, area: Area) -> list[Hit]:
+    """The members in an area, or enough of them. Raises CommandError if there are too many."""
+    squares = area.squares()
+    spans: list[tuple[int, int]] = []
+    total = 0
+    for low, high in squares:
+        start: int = ranks.place_of_score(low, False)
+        stop: int = ranks.place_of_score(high, False)
+        if start < stop:
+            spans.append((start, stop))
+            total += stop - start
+    if not request.is_any and total > SCANNED_MAX:
         raise CommandError(_TOO_MANY)  # refuse before doing any work
     if request.wants_nearest and total > thresholds.geo_nearest_share * request.count:
-        yield from nearest(value, squares, area, request.count)
-        return
+        return area.hits(nearest(ranks, squares, area, request.count), request.meters)
+
+    found: list[Hit] = []
+    left = SCANNED_MAX
     for start, stop in spans:
         for at in range(start, stop, _STEP_MEMBERS):
-            members = value.slice(at, min(stop, at + _STEP_MEMBERS))
-            left -= len(members)
+            end = min(stop, at + _STEP_MEMBERS)
+            left -= end - at
             if left < 0:
                 raise CommandError(_TOO_MANY)
-            yield from members
+            found += area.hits(ranks.flat(at, end), request.meters)
+            if request.is_any and len(found) >= request.count:
+                return found[: request.count]
+    return found
 
 
-def _search(request: _Search) -> list[_Hit]:
-    """Find the members in an area. Stored results must not depend on the local math library."""
+def _search(request: _Search) -> list[Hit]:
+    """Find the members in an area, in the requested order."""
     if request.value is None:
         return []
-    functions: Trigonometry = math if request.target is None else trigonometry
-    area = Area(*request.place, request.width, request.height, request.is_box)
-
-    def found_in(value: SortedSet) -> Iterator[_Hit]:
-        for member, score in _members(value, request, area, ranges(area, functions)):
-            place = decode(score)
-            meters = distance_within(area, *place, functions)
-            if meters is not None:
-                yield _Hit(member, score, meters / request.meters, place)
-
-    found = list(islice(found_in(request.value), request.count if request.is_any else None))
+    longitude, latitude = request.place
+    is_stored = request.target is not None
+    area = Area(longitude, latitude, request.width, request.height, request.is_box, is_stored)
+    found = _hits(ranks_of(request.value), request, area)
     if request.order or (request.count and not request.is_any):
-        found.sort(key=lambda one: one.distance, reverse=request.order == "DESC")
-    return found[: request.count or None]
+        found.sort(key=_DISTANCE, reverse=request.order == "DESC")
+    return found[: request.count] if request.count else found
 
 
-def _answer(store: Store, request: _Search) -> list[Reply] | int:
+def _answer(store: Store, request: _Search) -> list[object] | int:
     """Run a search, and return or store its result."""
     found = _search(request)
     if request.target is None:
-        return [_show(point, request.shown) for point in found]
-    is_far = request.stores_distance
-    scores = [(point.member, point.distance if is_far else point.score) for point in found]
+        return [_show(hit, request.shown) for hit in found]
+    scores = [(hit[1], hit[0 if request.stores_distance else 2]) for hit in found]
     return store.put_result(request.target, SortedSet(scores))
 
 
-def _show(one: _Hit, shown: set[str]) -> Reply:
+def _show(hit: Hit, shown: list[str]) -> object:
     if not shown:
-        return one.member
-    reply: list[Any] = [one.member]
+        return hit[1]
+    reply = [hit[1]]
     if "WITHDIST" in shown:
-        reply.append(f"{one.distance:.4f}")
+        reply.append(f"{hit[0]:.4f}")
     if "WITHHASH" in shown:
-        reply.append(int(one.score))
+        reply.append(int(hit[2]))
     if "WITHCOORD" in shown:
-        reply.append(_show_place(one.place))
+        reply.append(_show_place(hit[2]))
     return reply
 
 
-def _searched(store: Store, words: Words, target: Hashable = None) -> list[Reply] | int:
+def _searched(store: Store, words: Words, target: Hashable = None) -> list[object] | int:
     """Run GEOSEARCH on the key in `words[1]`, storing the result if there is a `target`."""
-    request = _Search(zset(store.find(words[1])), target is not None)
+    request = _Search(zset_or_view(store.peek(words[1], words)), target is not None)
     request.target = target
-    _read_options(request, words[2:], _read_search)
+    _read_options(request, words, 2, is_radius=False)
     name = str(words[0])
     _check(request, "GEOSEARCHSTORE")
-    if not request.given & {"FROMMEMBER", "FROMLONLAT"}:
+    if not request.center_option:
         raise CommandError(f"exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}")
-    if not request.given & {"BYRADIUS", "BYBOX"}:
+    if not request.shape_option:
         raise CommandError(f"exactly one of BYRADIUS and BYBOX can be specified for {name}")
     _check_count(request)
     return _answer(store, request)
@@ -342,7 +341,7 @@ _AREA: Final = (
     complexity=LOG_LINEAR,
     price=costs.area,
 )
-def do_geosearch(context: Context, words: Words) -> list[Reply] | int:
+def do_geosearch(context: Context, words: Words) -> list[object] | int:
     return _searched(context.store, words)
 
 
@@ -357,20 +356,20 @@ def do_geosearch(context: Context, words: Words) -> list[Reply] | int:
     price=costs.area,
     events=events.stores("geosearchstore"),
 )
-def do_geosearchstore(context: Context, words: Words) -> list[Reply] | int:
+def do_geosearchstore(context: Context, words: Words) -> list[object] | int:
     return _searched(context.store, [words[0], *words[2:]], words[1])
 
 
 def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = True) -> _Search:
     """Parse the arguments of GEORADIUS and its variants."""
-    request = _Search(zset(store.find(words[1])), may_store)
+    request = _Search(zset_or_view(store.peek(words[1], words)), may_store)
     at = 3 if by_member else 4
     if not by_member:
-        request.place = _point(words[2:4])
+        request.place = _point(words, 2)
     if request.value is not None or not by_member:
         request.place = _point_of(request.value, words[2]) if by_member else request.place
-        _read_area(words[at:], request, is_box=False)
-    _read_options(request, words[at + 2 :], _read_store)
+        _read_area(request, words, at, is_box=False)
+    _read_options(request, words, at + 2, is_radius=True)
     _check(request, "STORE option in GEORADIUS")
     _check_count(request)
     return request
@@ -396,7 +395,7 @@ def _keys_from(first: int) -> Callable[[Words], list[tuple[str, str]]]:
     def find(words: Words) -> list[tuple[str, str]]:
         places = range(first, len(words) - 1)
         stored = [words[at + 1] for at in places if option(words[at]) in ("STORE", "STOREDIST")]
-        return [(str(words[1]), "R"), *((str(key), "W") for key in stored)]
+        return [(str(words[1]), "R"), *[(str(key), "W") for key in stored]]
 
     return find
 
@@ -415,7 +414,7 @@ def _keys_from(first: int) -> Callable[[Words], list[tuple[str, str]]]:
     find_keys=_keys_from(6),
     events=events.may_store(events.ZSET, "georadiusstore"),
 )
-def do_georadius(context: Context, words: Words) -> list[Reply] | int:
+def do_georadius(context: Context, words: Words) -> list[object] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=False))
 
 
@@ -433,7 +432,7 @@ def do_georadius(context: Context, words: Words) -> list[Reply] | int:
     find_keys=_keys_from(5),
     events=events.may_store(events.ZSET, "georadiusstore"),
 )
-def do_georadiusbymember(context: Context, words: Words) -> list[Reply] | int:
+def do_georadiusbymember(context: Context, words: Words) -> list[object] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=True))
 
 
@@ -444,7 +443,7 @@ def do_georadiusbymember(context: Context, words: Words) -> list[Reply] | int:
     complexity=LOG_LINEAR,
     price=costs.area,
 )
-def do_georadius_ro(context: Context, words: Words) -> list[Reply] | int:
+def do_georadius_ro(context: Context, words: Words) -> list[object] | int:
     return _answer(
         context.store, _read_radius(context.store, words, by_member=False, may_store=False)
     )
@@ -457,7 +456,7 @@ def do_georadius_ro(context: Context, words: Words) -> list[Reply] | int:
     complexity=LOG_LINEAR,
     price=costs.area,
 )
-def do_georadiusbymember_ro(context: Context, words: Words) -> list[Reply] | int:
+def do_georadiusbymember_ro(context: Context, words: Words) -> list[object] | int:
     return _answer(
         context.store, _read_radius(context.store, words, by_member=True, may_store=False)
     )

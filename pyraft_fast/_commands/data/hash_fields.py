@@ -1,7 +1,7 @@
-"""Lifetimes of hash fields, with the replies and errors of Redis 8. See `state.field_expiry`."""
+"""Lifetimes of hash fields, with the replies and errors of Redis 8. See `_store.field_expiry`."""
 
-from collections.abc import Callable, Hashable, Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterator
+from typing import Any, Final, cast
 
 from pyraft_fast._commands.data.expiry import TIME_UNITS
 from pyraft_fast._commands.data.hashes import hash_of
@@ -9,8 +9,7 @@ from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._rdb.hashes import END_MS_MAX
-from pyraft_fast._store.interfaces import Database
-from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.store import Context, Key, Store
 from pyraft_fast._store.types import ExpiringHash
 from pyraft_fast._store.words import Words, cited, integer, option
 from pyraft_fast.errors import CommandError
@@ -19,30 +18,38 @@ COMMANDS: Final = Commands("hash")
 FIELDS: Final = "FIELDS numfields field ..."
 CONDITION: Final = "[NX|XX|GT|LT]"
 TIMES: Final = "[EX seconds] [PX ms] [EXAT time] [PXAT ms-time]"
-MISSING, PERSISTENT, REFUSED, CHANGED, DELETED = -2, -1, 0, 1, 2  # the reply for each field
+# The reply for each field
+MISSING: Final = -2
+PERSISTENT: Final = -1
+REFUSED: Final = 0
+CHANGED: Final = 1
+DELETED: Final = 2
 
-# Sets of options that exclude each other, with the error for two of them.
-_Choices = dict[tuple[str, ...], str]
+# Each option of a command, with the error for a second one of its kind. Options with the same error
+# exclude each other.
+_Choices = dict[str, str]
 _ONLY_ONE: Final = "Only one of {} arguments can be specified"
-_OF_EXPIRE: Final[_Choices] = {("NX", "XX", "GT", "LT"): "Multiple condition flags specified"}
-_OF_GET: Final[_Choices] = {
-    (*TIME_UNITS, "PERSIST"): _ONLY_ONE.format("EX, PX, EXAT, PXAT or PERSIST")
-}
-_OF_SET: Final[_Choices] = {
-    (*TIME_UNITS, "KEEPTTL"): _ONLY_ONE.format("EX, PX, EXAT, PXAT or KEEPTTL"),
-    ("FNX", "FXX"): _ONLY_ONE.format("FXX or FNX"),
-    ("NX", "XX"): _ONLY_ONE.format("XX or NX"),  # about the key; Valkey has these
-}
+_OF_EXPIRE: Final[_Choices] = dict.fromkeys(
+    ["NX", "XX", "GT", "LT"], "Multiple condition flags specified"
+)
+_OF_GET: Final[_Choices] = dict.fromkeys(
+    [*TIME_UNITS, "PERSIST"], _ONLY_ONE.format("EX, PX, EXAT, PXAT or PERSIST")
+)
+_OF_SET: Final[_Choices] = (
+    dict.fromkeys([*TIME_UNITS, "KEEPTTL"], _ONLY_ONE.format("EX, PX, EXAT, PXAT or KEEPTTL"))
+    | dict.fromkeys(["FNX", "FXX"], _ONLY_ONE.format("FXX or FNX"))
+    | dict.fromkeys(["NX", "XX"], _ONLY_ONE.format("XX or NX"))  # about the key, as in Valkey
+)
 
 
-class _FieldRequest(NamedTuple):
-    options: set[str]
-    deadline: int | None
-    fields: Words
-    values: Words  # for HSETEX
+class _FieldRequest:
+    def __init__(self, options: list[str], deadline: int | None, listed: Words, width: int) -> None:
+        self.options, self.deadline = options, deadline
+        self.fields = listed if width == 1 else listed[::2]
+        self.values = () if width == 1 else listed[1::2]  # for HSETEX
 
 
-def _deadline(store: Database, word: object, unit: str, name: object) -> int:
+def _deadline(store: Store, word: object, unit: str, name: object) -> int:
     value = integer(word)
     if value < 0:
         raise CommandError("invalid expire time, must be >= 0")
@@ -60,34 +67,34 @@ def _count(word: object, error: str) -> int:
     return count
 
 
-def _parse(
-    store: Database, words: Words, at: int, choices: _Choices, width: int = 1
-) -> _FieldRequest:
+def _parse(store: Store, words: Words, at: int, choices: _Choices, width: int = 1) -> _FieldRequest:
     """Read options and FIELDS, in any order. Each field takes `width` words."""
     store.data.adapt(words[1], words)
-    options: set[str] = set()
-    deadline, listed = None, words[:0]
+    options: list[str] = []
+    deadline: int | None = None
+    listed: Words = ()
     while at < len(words):
         name, is_last = option(words[at]), at + 1 == len(words)
-        rivals = next((choice for choice in choices if name in choice), None)
+        conflict = choices.get(name)
         if name == "FIELDS" and not (listed or is_last):
             size = width * _count(words[at + 1], "Parameter `numFields` should be greater than 0")
             listed, at = words[at + 2 : at + 2 + size], at + 1 + size
             if len(listed) < size:
                 raise CommandError("wrong number of arguments")
-        elif rivals is None or (name in TIME_UNITS and is_last):
+        elif conflict is None or (name in TIME_UNITS and is_last):
             raise CommandError(f"unknown argument: {cited(words[at]):.128}")
-        elif not options.isdisjoint(rivals):
-            raise CommandError(choices[rivals])
-        elif name in TIME_UNITS:
-            at += 1
-            deadline = _deadline(store, words[at], name, words[0])
-        options.add(name)
+        elif any(choices[other] == conflict for other in options):
+            raise CommandError(conflict)
+        else:
+            options.append(name)
+            if name in TIME_UNITS:
+                at += 1
+                deadline = _deadline(store, words[at], name, words[0])
         at += 1
 
     if not listed:
         raise CommandError("missing FIELDS argument")
-    return _FieldRequest(options, deadline, listed[::width], listed[1::width])
+    return _FieldRequest(options, deadline, listed, width)
 
 
 def _fields(words: Words) -> Words:
@@ -99,7 +106,7 @@ def _fields(words: Words) -> Words:
     return words[4:]
 
 
-def _fetch(store: Store, key: Hashable, fields: Words) -> dict[Hashable, object]:
+def _fetch(store: Store, key: Key, fields: Words) -> dict[Any, Any]:
     """The hash that a write is about to use; an empty dict if the key is missing."""
     value = hash_of(store.find_for_write(key))
     if type(value) is ExpiringHash:
@@ -107,27 +114,23 @@ def _fetch(store: Store, key: Hashable, fields: Words) -> dict[Hashable, object]
     return value
 
 
-def _deadline_in(value: dict[Hashable, object], field: Hashable) -> int | None:
-    return value.deadline(field) if type(value) is ExpiringHash else None
+def _deadline_in(value: dict[Any, Any], field: Key) -> int | None:
+    return value.field_deadlines.peek(field) if type(value) is ExpiringHash else None
 
 
-def _persist(value: dict[Hashable, object], fields: Words) -> None:
+def _persist(value: dict[Any, Any], fields: Words) -> None:
     if type(value) is ExpiringHash:
         value.persist(fields)
 
 
-def _remove(
-    store: Store, key: Hashable, value: dict[Hashable, object], fields: Words
-) -> list[object]:
+def _remove(store: Store, key: Key, value: dict[Any, Any], fields: Words) -> list[object]:
     removed = [value.pop(field, None) for field in fields]
     if not value:
         store.delete(key)
     return removed
 
 
-def _expire(
-    store: Store, key: Hashable, value: dict[Hashable, object], fields: Words, deadline: int
-) -> None:
+def _expire(store: Store, key: Key, value: dict[Any, Any], fields: Words, deadline: int) -> None:
     """Give existing fields a deadline, or remove them if it has passed."""
     if not fields:
         return
@@ -138,7 +141,7 @@ def _expire(
         value = ExpiringHash(value)
         store.data.keep(key, value)
     for field in fields:
-        value.set_deadline(field, deadline)
+        value.field_deadlines.set(field, deadline)
     store.fields.schedule(key, value)
 
 
@@ -149,7 +152,7 @@ def _events(diff: events.KeyDiff, *names: str) -> Iterator[events.Event]:
     key = diff.words[1]
     if names:
         yield from diff.created(key)
-        yield from ((events.HASH, name, key) for name in names)
+        yield from [(events.HASH, name, key) for name in names]
         yield from diff.ended(key)
 
 
@@ -157,7 +160,7 @@ def _on_expire(diff: events.KeyDiff, reply: list[int]) -> Iterator[events.Event]
     return _events(diff, *["hexpire"] * (CHANGED in reply), *["hdel"] * (DELETED in reply))
 
 
-def _lifetime_events(store: Database, request: _FieldRequest) -> list[str]:
+def _lifetime_events(store: Store, request: _FieldRequest) -> list[str]:
     if request.deadline is None:
         return []
     return ["hdel" if store.is_due(request.deadline) else "hexpire"]
@@ -165,19 +168,24 @@ def _lifetime_events(store: Database, request: _FieldRequest) -> list[str]:
 
 def _persists(diff: events.KeyDiff) -> bool:
     """Whether HGETEX is about to remove a deadline."""
-    request, value = _parse(diff.store, diff.words, 2, _OF_GET), diff.was.get(diff.words[1], {})
-    deadlines = (_deadline_in(value, field) for field in request.fields)
-    return "PERSIST" in request.options and any(deadline is not None for deadline in deadlines)
+    request, value = (
+        _parse(cast(Store, diff.store), diff.words, 2, _OF_GET),
+        diff.was.get(diff.words[1], {}),
+    )
+    has_deadline = any(_deadline_in(value, field) is not None for field in request.fields)
+    return "PERSIST" in request.options and has_deadline
 
 
 def _on_getex(diff: events.KeyDiff, reply: list[object]) -> Iterator[events.Event]:
-    names = _lifetime_events(diff.store, _parse(diff.store, diff.words, 2, _OF_GET))
+    names = _lifetime_events(
+        cast(Store, diff.store), _parse(cast(Store, diff.store), diff.words, 2, _OF_GET)
+    )
     return _events(diff, *["hpersist"] * diff.before, *names * _has_value(diff, reply))
 
 
 def _on_setex(diff: events.KeyDiff, reply: int) -> Iterator[events.Event]:
-    request = _parse(diff.store, diff.words, 2, _OF_SET, width=2)
-    return _events(diff, *["hset", *_lifetime_events(diff.store, request)] * reply)
+    request = _parse(cast(Store, diff.store), diff.words, 2, _OF_SET, width=2)
+    return _events(diff, *["hset", *_lifetime_events(cast(Store, diff.store), request)] * reply)
 
 
 def _has_value(diff: events.KeyDiff, reply: list[object]) -> bool:
@@ -187,9 +195,9 @@ def _has_value(diff: events.KeyDiff, reply: list[object]) -> bool:
 # HEXPIRE and its relatives
 
 
-def _allows(store: Store, options: set[str], old: int | None, new: int) -> bool:
+def _allows(store: Store, options: list[str], old: int | None, new: int) -> bool:
     if old is None:
-        return options.isdisjoint(("XX", "GT"))
+        return "XX" not in options and "GT" not in options
     longer_ms = store.left_ms(new) - store.left_ms(old)
     is_wrong_way = ("GT" in options and longer_ms <= 0) or ("LT" in options and longer_ms >= 0)
     return "NX" not in options and not is_wrong_way
@@ -198,7 +206,8 @@ def _allows(store: Store, options: set[str], old: int | None, new: int) -> bool:
 def _set_lifetimes(store: Store, words: Words, unit: str) -> list[int]:
     hash_of(store.find(words[1]))  # a wrong type is reported before wrong arguments
     deadline = _deadline(store, words[2], unit, words[0])
-    options, _, fields, _ = _parse(store, words, 3, _OF_EXPIRE)
+    request = _parse(store, words, 3, _OF_EXPIRE)
+    fields = request.fields
     value, outcome = _fetch(store, words[1], fields), DELETED if store.is_due(deadline) else CHANGED
     chosen: dict[Any, None] = {}
     reply = []
@@ -206,7 +215,7 @@ def _set_lifetimes(store: Store, words: Words, unit: str) -> list[int]:
         old = deadline if field in chosen else _deadline_in(value, field)
         if field not in value or (field in chosen and outcome == DELETED):
             reply.append(MISSING)
-        elif _allows(store, options, old, deadline):
+        elif _allows(store, request.options, old, deadline):
             chosen[field] = None
             reply.append(outcome)
         else:
@@ -283,14 +292,17 @@ def do_hpersist(context: Context, words: Words) -> list[int]:
     return reply
 
 
-def _lifetimes(store: Store, words: Words, in_ms: Callable[[int], int], unit_ms: int) -> list[int]:
+def _lifetimes(store: Store, words: Words, is_date: bool, unit_ms: int) -> list[int]:
     value, reply = hash_of(store.find(words[1])), []
     for field in _fields(words):
         deadline = _deadline_in(value, field)
         if deadline is None:
             reply.append(PERSISTENT if field in value else MISSING)
+        elif store.is_due(deadline):
+            reply.append(MISSING)
         else:
-            reply.append(MISSING if store.is_due(deadline) else -(-in_ms(deadline) // unit_ms))
+            ms = store.date_ms(deadline) if is_date else store.left_ms(deadline)
+            reply.append(-(-ms // unit_ms))
     return reply
 
 
@@ -299,22 +311,22 @@ _READ: Final[dict[str, Any]] = {"level": 4, "fast": True, "argument_steps": 50}
 
 @COMMANDS.read(f"HTTL key {FIELDS}", "7.4.0", "Returns the seconds that fields have left.", **_READ)
 def do_httl(context: Context, words: Words) -> list[int]:
-    return _lifetimes(context.store, words, context.store.left_ms, 1000)
+    return _lifetimes(context.store, words, is_date=False, unit_ms=1000)
 
 
 @COMMANDS.read(f"HPTTL key {FIELDS}", "7.4.0", "Returns the time that fields have left.", **_READ)
 def do_hpttl(context: Context, words: Words) -> list[int]:
-    return _lifetimes(context.store, words, context.store.left_ms, 1)
+    return _lifetimes(context.store, words, is_date=False, unit_ms=1)
 
 
 @COMMANDS.read(f"HEXPIRETIME key {FIELDS}", "7.4.0", "Returns when fields expire.", **_READ)
 def do_hexpiretime(context: Context, words: Words) -> list[int]:
-    return _lifetimes(context.store, words, context.store.date_ms, 1000)
+    return _lifetimes(context.store, words, is_date=True, unit_ms=1000)
 
 
 @COMMANDS.read(f"HPEXPIRETIME key {FIELDS}", "7.4.0", "Returns when fields expire.", **_READ)
 def do_hpexpiretime(context: Context, words: Words) -> list[int]:
-    return _lifetimes(context.store, words, context.store.date_ms, 1)
+    return _lifetimes(context.store, words, is_date=True, unit_ms=1)
 
 
 # Values and lifetimes together
@@ -370,13 +382,14 @@ def do_hgetdel(context: Context, words: Words) -> list[object]:
 def do_hgetex(context: Context, words: Words) -> list[object]:
     store, key = context.store, words[1]
     hash_of(store.find(key))
-    options, deadline, fields, _ = _parse(store, words, 2, _OF_GET)
+    request = _parse(store, words, 2, _OF_GET)
+    deadline, fields = request.deadline, request.fields
     value = _fetch(store, key, fields)
     if deadline is not None and store.is_due(deadline):
         return _remove(store, key, value, fields)
     if deadline is not None:
         _expire(store, key, value, [field for field in fields if field in value], deadline)
-    elif "PERSIST" in options:
+    elif "PERSIST" in request.options:
         _persist(value, fields)
     return [value.get(field) for field in fields]
 
@@ -393,7 +406,8 @@ def do_hgetex(context: Context, words: Words) -> list[object]:
 )
 def do_hsetex(context: Context, words: Words) -> int:
     store, key = context.store, words[1]
-    options, deadline, fields, values = _parse(store, words, 2, _OF_SET, width=2)
+    request = _parse(store, words, 2, _OF_SET, width=2)
+    options, deadline, fields = request.options, request.deadline, request.fields
     value = _fetch(store, key, fields)
     if ("NX" if value else "XX") in options:
         return 0
@@ -401,7 +415,7 @@ def do_hsetex(context: Context, words: Words) -> int:
         return 0
     if not value:
         store.data.keep(key, value)
-    value.update(zip(fields, values, strict=True))
+    value.update(zip(fields, request.values, strict=True))
     store.touch(key)
     if deadline is not None:
         _expire(store, key, value, fields, deadline)

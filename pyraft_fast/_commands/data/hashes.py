@@ -5,6 +5,7 @@ counts as a hash too. Removing the last field removes the key. A hash whose fiel
 a subclass of dict; see `hash_fields`.
 """
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.data import costs, longdouble, quick_reads
@@ -28,9 +29,9 @@ from pyraft_fast._store.words import (
     Words,
     arity_error,
     count_of,
-    glob,
     integer,
     is_int64,
+    matching,
     option,
     read_cursor,
     read_scan,
@@ -234,6 +235,8 @@ def do_hexists(context: Context, words: Words) -> int:
 )
 def do_hstrlen(context: Context, words: Words) -> int:
     value = _visible(context.store, words).get(words[2])
+    if type(value) is str and value.isascii():
+        return len(value)
     if type(value) is RawText:
         return value.size
     return 0 if value is None else StringView(shown(value)).size
@@ -307,8 +310,7 @@ def do_hincrby(context: Context, words: Words) -> int:
 def do_hincrbyfloat(context: Context, words: Words) -> str:
     amount = longdouble.parse(words[3], infinite="value is NaN or Infinity")
     old = _number_at(context.store, words)
-    total = longdouble.parse(_as_word(old), "hash value is not a float") + amount
-    value = longdouble.show(longdouble.rounded(total))
+    value = longdouble.add(longdouble.parse(_as_word(old), "hash value is not a float"), amount)
     stored, value = typed_fraction(context.store, old, words[3], value)
     _made(context.store, words)[words[2]] = stored
     context.store.touch(words[1])
@@ -332,16 +334,18 @@ def do_hscan(context: Context, words: Words) -> list[object]:
     flag = NOVALUES if store.behaviour.knows_option(store, NOVALUES) else ""
     pattern, count, extra = read_scan(words, 3, flag)
     after, fields = store.scans.elements(words[1], value, cursor, count)
-    matches = glob(pattern)
-    if type(value) is ExpiringHash:
+    if type(value) is ExpiringHash and store.fields.has_due(value):
         fields = [field for field in fields if not store.fields.is_due(value, field)]
-    if extra is not None:
-        return [str(after), [field for field in fields if matches(field)]]
-    reply: list[Any] = []
+    fields = matching(pattern, fields)
+    return [str(after), list(fields) if extra is not None else _with_values(value, fields)]
+
+
+def _with_values(value: dict[Any, Any], fields: Sequence[Any]) -> list[Any]:
+    flat = []
     for field in fields:
-        if matches(field):
-            reply += (field, value[field])
-    return [str(after), reply]
+        flat.append(field)
+        flat.append(value[field])
+    return flat
 
 
 @COMMANDS.read(
@@ -360,4 +364,4 @@ def do_hrandfield(context: Context, words: Words) -> object:
     if len(words) == 2:
         return pick_key(context, value) if value else None
     fields = pick_keys(context, value, count)
-    return Pairs((field, value[field]) for field in fields) if len(words) == 4 else fields
+    return Pairs(_with_values(value, fields)) if len(words) == 4 else fields

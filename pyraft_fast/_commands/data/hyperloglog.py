@@ -8,9 +8,7 @@ by the registers in the dense or the sparse encoding (`_hll`).
 A HyperLogLog starts sparse and becomes dense for good at 3,000 bytes.
 """
 
-import math
-import struct
-from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import Final
 
 from pyraft_fast._base.limits import MIB
@@ -19,8 +17,10 @@ from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._native._hll import (
+    add,
+    add_dense,
     encode_dense,
-    histogram,
+    estimate,
     merge_dense,
     merge_sparse,
 )
@@ -30,43 +30,24 @@ from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("hyperloglog")
 
-ELEMENTS_BYTES_MAX: Final = 8 * MIB  # per command, which takes about a second
+ELEMENTS_BYTES_MAX: Final = 8 * MIB  # per command
+CACHED_COUNTS_MAX: Final = 256  # each keeps a value of up to 12 KB alive
 
-_PLACE_BITS: Final = 14
-_REGISTERS: Final = 1 << _PLACE_BITS
-_RUN_MAX: Final = 64 - _PLACE_BITS + 1
+_REGISTERS: Final = 1 << 14
 _HEADER_BYTES: Final = 16
 _DENSE: Final = b"HYLL\0"
 _SPARSE: Final = b"HYLL\1"
 _SIZE: Final = _HEADER_BYTES + _REGISTERS * 6 // 8
 _NOT_COUNTED: Final = bytes(7) + b"\x80"  # marks the cached count as stale
 _EMPTY: Final = _SPARSE + bytes(3) + _NOT_COUNTED + b"\x7f\xff"  # one run of 16,384 zeros
-
-_MASK: Final = 2**64 - 1
-_SEED: Final = 0xADC83B19
-_FACTOR: Final = 0xC6A4A7935BD1E995
 _ELEMENT_BYTES: Final = 16  # charged for each element on top of its length
 
 
-def _hash(data: bytes) -> int:
-    """MurmurHash64A."""
-    size = len(data)
-    whole = size & ~7
-    found = _SEED ^ (size * _FACTOR & _MASK)
-    for (part,) in struct.iter_unpack("<Q", data[:whole]) if whole else ():
-        part = part * _FACTOR & _MASK
-        part = (part ^ part >> 47) * _FACTOR & _MASK
-        found = (found ^ part) * _FACTOR & _MASK
-    if size > whole:
-        found = (found ^ int.from_bytes(data[whole:], "little")) * _FACTOR & _MASK
-    found = (found ^ found >> 47) * _FACTOR & _MASK
-    return found ^ found >> 47
-
-
-def _union(values: Iterable[bytes]) -> bytearray:
+def _union(values: list[object]) -> bytearray:
     """The highest value of each register across these HyperLogLogs. Raises WrongType."""
     registers = bytearray(_REGISTERS)
-    for data in values:
+    for value in values:
+        data = bytes_of(value)
         merge = merge_sparse if data.startswith(_SPARSE) else merge_dense
         if not (data.startswith((_DENSE, _SPARSE)) and merge(registers, data[_HEADER_BYTES:])):
             raise WrongType("Key is not a valid HyperLogLog string value.")
@@ -79,90 +60,40 @@ def _encode(store: Store, registers: bytearray, may_be_sparse: bool = True) -> b
     return magic + bytes(3) + _NOT_COUNTED + body
 
 
-def _runs(elements: Words) -> Iterator[tuple[int, int]]:
-    """The register that each element selects, and the value it offers for that register."""
-    words = [raw(shown(element)) for element in elements]
-    size = sum(map(len, words)) + _ELEMENT_BYTES * len(words)
+def _elements(words: Words) -> list[bytes]:
+    """The elements of PFADD."""
+    elements = [raw(shown(words[at])) for at in range(2, len(words))]
+    size = sum(len(element) + _ELEMENT_BYTES for element in elements)
     if size > ELEMENTS_BYTES_MAX:
         raise CommandError(
             f"elements of {size} bytes, each with {_ELEMENT_BYTES} more, "
             f"are more than {ELEMENTS_BYTES_MAX}: add them with several commands"
         )
-    for word in words:
-        hashed = _hash(word)
-        rest = hashed >> _PLACE_BITS | 1 << (_RUN_MAX - 1)
-        yield hashed & (_REGISTERS - 1), (rest & -rest).bit_length()
+    return elements
 
 
-def _add(store: Store, data: bytes, elements: Words) -> bytes | None:
-    """A HyperLogLog with elements added, or None if that changes nothing. Raises WrongType."""
-    if data.startswith(_DENSE) and len(data) == _SIZE:
-        return _add_dense(data, elements)
-    registers = _union([data])
-    is_new = False
-    for place, run in _runs(elements):
-        if registers[place] < run:
-            registers[place] = run
-            is_new = True
-    return _encode(store, registers) if is_new else None
-
-
-def _add_dense(data: bytes, elements: Words) -> bytes | None:
-    changed = bytearray(data)
-    changed.append(0)  # registers are read two bytes at a time, including the last one
-    is_new = False
-    for place, run in _runs(elements):
-        at, shift = divmod(8 * _HEADER_BYTES + 6 * place, 8)
-        both = changed[at] | changed[at + 1] << 8
-        if both >> shift & 63 < run:
-            both = both & ~(63 << shift) | run << shift
-            changed[at], changed[at + 1] = both & 255, both >> 8
-            is_new = True
-    if not is_new:
+def _add(store: Store, data: bytes, words: Words) -> bytes | None:
+    """A HyperLogLog after PFADD, or None if that changes nothing. Raises WrongType."""
+    if len(data) != _SIZE or not data.startswith(_DENSE):
+        registers = _union([data])
+        return _encode(store, registers) if add(registers, _elements(words)) else None
+    changed = add_dense(data, _elements(words))
+    if changed is None:
         return None
     changed[8:_HEADER_BYTES] = _NOT_COUNTED
-    del changed[-1]
     return bytes(changed)
 
 
-def _estimate(registers: bytearray) -> int:
-    """Estimate the number of elements from the registers (Ertl, arXiv:1702.01284)."""
-    counts = histogram(registers)
-    total = _REGISTERS * _tau((_REGISTERS - counts[_RUN_MAX]) / _REGISTERS)
-    for run in range(_RUN_MAX - 1, 0, -1):
-        total = (total + counts[run]) * 0.5
-    total += _REGISTERS * _sigma(counts[0] / _REGISTERS)
-    return math.floor(0.721347520444481703680 * _REGISTERS * _REGISTERS / total + 0.5)
-
-
-def _sigma(x: float) -> float:
-    if x == 1:
-        return math.inf
-    y, z, before = 1.0, x, -1.0
-    while z != before:
-        x *= x
-        before = z
-        z += x * y
-        y += y
-    return z
-
-
-def _tau(x: float) -> float:
-    if x in (0, 1):
-        return 0.0
-    y, z, before = 1.0, 1 - x, -1.0
-    while z != before:
-        x = math.sqrt(x)
-        before = z
-        y *= 0.5
-        z -= (1 - x) * (1 - x) * y
-    return z / 3
+@lru_cache(maxsize=CACHED_COUNTS_MAX)
+def _count(data: bytes) -> int:
+    """Redis caches the count in the value. A read of ours runs on one node, and so must not."""
+    return estimate(_union([data]))
 
 
 def _adds_nothing(context: Context, words: Words) -> object:
     """Answer 0 without the log if no register would change."""
     value = context.store.find(words[1])
-    if value is not None and _add(context.store, bytes_of(value), words[2:]) is None:
+    if value is not None and _add(context.store, bytes_of(value), words) is None:
         return 0
     return NotImplemented
 
@@ -182,7 +113,7 @@ def _adds_nothing(context: Context, words: Words) -> object:
 def do_pfadd(context: Context, words: Words) -> int:
     store = context.store
     old = store.find_for_write(words[1])
-    changed = _add(store, _EMPTY if old is None else bytes_of(old), words[2:])
+    changed = _add(store, _EMPTY if old is None else bytes_of(old), words)
     if old is not None and changed is None:
         return 0
     store.data.keep(words[1], changed or _encode(store, bytearray(_REGISTERS)))
@@ -194,7 +125,8 @@ def do_pfadd(context: Context, words: Words) -> int:
 )
 def do_pfcount(context: Context, words: Words) -> int:
     found = [context.store.find(key) for key in dict.fromkeys(words[1:])]
-    return _estimate(_union(bytes_of(value) for value in found if value is not None))
+    values = [value for value in found if value is not None]
+    return _count(bytes_of(values[0])) if len(values) == 1 else estimate(_union(values))
 
 
 @COMMANDS.write(
@@ -211,7 +143,7 @@ def do_pfmerge(context: Context, words: Words) -> bool:
     store = context.store
     found = [store.find_for_write(key) for key in dict.fromkeys(words[1:])]
     values = [value for value in found if value is not None]
-    registers = _union(map(bytes_of, values))
+    registers = _union(values)
     all_sparse = all(bytes_of(value).startswith(_SPARSE) for value in values)
     store.data.keep(words[1], _encode(store, registers, all_sparse))
     return True

@@ -22,8 +22,8 @@ from pyraft_fast._store.words import (
     Words,
     alone,
     arity_error,
-    glob,
     integer,
+    matching,
     option,
     read_cursor,
     read_scan,
@@ -56,6 +56,8 @@ def type_name(value: object) -> str:
 def _name_of(kind: type | None) -> str:
     if kind is None:
         return "none"
+    if kind in _TYPE_NAMES:
+        return _TYPE_NAMES[kind]
     if kind in _TAGGED_KINDS and entry_allows(rules.TAGGED_SCALARS):
         return "string"
     for base in kind.__mro__:
@@ -128,10 +130,7 @@ def do_type(context: Context, words: Words) -> Status:
     lists_names=True,
 )
 def do_keys(context: Context, words: Words) -> list[str]:
-    keys = context.store.live_keys()
-    if words[1] != "*":
-        matches = glob(words[1])
-        keys = [key for key in keys if matches(key)]
+    keys = list(matching(words[1], context.store.live_keys()))
     return _as_texts(context.store, readable(context, keys))
 
 
@@ -198,10 +197,15 @@ def do_rename(context: Context, words: Words) -> bool:
     return True
 
 
+def _has_both(context: Context, words: Words) -> object:
+    return 0 if context.store.has(words[1]) and context.store.has(words[2]) else NotImplemented
+
+
 @COMMANDS.write(
     "RENAMENX key newkey",
     "1.0.0",
     "Renames a key if the new name is unused.",
+    idle=_has_both,
     grows=False,
     access="RW W",
     fast=True,
@@ -213,14 +217,13 @@ def do_renamenx(context: Context, words: Words) -> int:
 
 
 def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
-    value = store.find_for_write(old)
-    if value is None:
+    if not store.has_for_write(old):
         raise CommandError("no such key")
     if old == new:
         return replace
     if store.has_for_write(new) and not replace:
         return False
-    deadline = store.deadlines.get(old)
+    value, deadline = store.find_for_write(old), store.deadlines.get(old)
     store.delete(old)
     store.put_whole(new, value, deadline)
     store.tracker.stored.follow_key(old, store.tracker.stored, new)
@@ -383,10 +386,7 @@ def do_scan(context: Context, words: Words) -> list[object]:
     cursor = read_cursor(words[1], is_newer)
     pattern, count, kind = read_scan(words, 2, "TYPE", is_newer)
     after, keys = store.scans.keys(cursor, count)
-    if pattern != "*":
-        matches = glob(pattern)
-        keys = [key for key in keys if matches(key)]
-    found = [key for key in readable(context, list(keys)) if store.has(key)]
+    found = [key for key in readable(context, list(matching(pattern, keys))) if store.has(key)]
     if kind is not None:
         found = [key for key in found if _name_of(store.kind(key)) == kind]
     return [str(after), _as_texts(store, found)]

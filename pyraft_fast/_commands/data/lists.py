@@ -432,11 +432,26 @@ def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
         store.delete(key)
 
 
+def _trims_nothing(context: Context, words: Words) -> object:
+    """Answer an LTRIM that keeps all elements, unless a watch or a subscriber would notice it."""
+    store, key = context.store, words[1]
+    start, end = integer(words[2]), integer(words[3])
+    if key in store.watched or store.changes.events.is_enabled:
+        return NotImplemented
+    value = store.peek(key)
+    if type(value) not in (_PACKED_LIST, _REDIS_LIST, _LONG_LIST):  # a plain list is converted
+        return NotImplemented
+    size = len(value)
+    start, stop = clip(start, end, size)
+    return True if start == 0 and stop == size > 0 else NotImplemented
+
+
 @COMMANDS.write(
     "LTRIM key start stop",
     "1.0.0",
     "Keeps a range of a list.",
     needs_key=True,
+    idle=_trims_nothing,
     grows=False,
     key_flags="RW delete",
     repeatable=True,
@@ -517,10 +532,14 @@ def do_linsert(context: Context, words: Words) -> int:
     events=events.moved_element,
 )
 def do_lmove(context: Context, words: Words) -> object:
-    ends = option(words[3]), option(words[4])
-    if not set(ends) <= {"LEFT", "RIGHT"}:
+    return _move(context.store, words[1], words[2], _is_left(words[3]), _is_left(words[4]))
+
+
+def _is_left(word: object) -> bool:
+    end = option(word)
+    if end not in ("LEFT", "RIGHT"):
         raise syntax_error()
-    return _move(context.store, words[1], words[2], ends[0] == "LEFT", ends[1] == "LEFT")
+    return end == "LEFT"
 
 
 @COMMANDS.write(

@@ -4,6 +4,7 @@ Write handlers and scripts can call these commands, and must get the same result
 Elements are therefore drawn by their position in an order that all nodes share.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._base.limits import ARGC_MAX
@@ -18,7 +19,10 @@ def pick_places(context: Context, size: int, count: int) -> list[int]:
 
     A positive `count` gives at most that many distinct positions. A negative one allows repeats.
     """
-    random = context.random.random
+    return _places(context.random.random, size, count)
+
+
+def _places(random: Callable[[], float], size: int, count: int) -> list[int]:
     if not size:
         return []
     if count < 0:
@@ -42,11 +46,12 @@ def pick_keys(context: Context, elements: dict[Any, Any], count: int) -> list[An
     Finding a key by its rank takes a pass over the dict once a key has been deleted. A read that
     runs on this node alone does not have to match the others, so it skips that pass.
     """
+    random = context.random.random
     if abs(count) <= ARGC_MAX and not context.store.watches.runs_replicated():
-        drawn = draw_keys(elements, abs(count), count < 0, context.random.random)
+        drawn = draw_keys(elements, abs(count), count < 0, random)
         if drawn is not None:
             return drawn
-    return keys_at(elements, pick_places(context, len(elements), count))
+    return keys_at(elements, _places(random, len(elements), count))
 
 
 def pick_key(context: Context, elements: dict[Any, Any]) -> Any:

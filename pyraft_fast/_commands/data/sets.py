@@ -5,8 +5,7 @@ takes the same member on every node regardless of its hash seed. Removing the la
 the key.
 """
 
-from collections.abc import Callable, Hashable
-from itertools import islice
+from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
@@ -23,8 +22,8 @@ from pyraft_fast._store.types import RedisSet, SetReply
 from pyraft_fast._store.words import (
     Words,
     count_of,
-    glob,
     integer,
+    matching,
     option,
     positive,
     read_cursor,
@@ -49,22 +48,29 @@ def _set_or_view(value: object) -> RedisSet | PackedSet | None:
     return value if type(value) is PackedSet else _set(value)
 
 
-def _all_members(value: RedisSet | PackedSet | None) -> SetReply:
-    """The reply with all members of a set."""
+def _reply(members: list[Any]) -> SetReply:
     reply: SetReply = _new_object(SetReply)  # its constructor would run in the interpreter
-    if type(value) is PackedSet:
-        reply.items = tuple(value.members())
-    else:
-        reply.items = () if value is None else tuple(value.items)
+    reply.items = tuple(members)
     return reply
+
+
+def _members(value: RedisSet | PackedSet | None) -> list[Any]:
+    """All members of a set, in a list that must not be changed."""
+    return [] if value is None else value.members() if type(value) is PackedSet else value.items
+
+
+def _lookup(value: RedisSet | PackedSet | None) -> Any:
+    """What answers `in` for a set without the interpreter."""
+    return () if value is None else value if type(value) is PackedSet else value.places
 
 
 def _has_all(context: Context, words: Words) -> object:
     value = context.store.peek(words[1], words)
     if type(value) is not RedisSet and type(value) is not PackedSet:
         return NotImplemented
+    members = _lookup(value)
     for at in range(2, len(words)):
-        if not value.has(words[at]):
+        if words[at] not in members:
             return NotImplemented
     return 0
 
@@ -151,12 +157,12 @@ def _pop_many(context: Context, words: Words) -> SetReply:
     store = context.store
     value = _set_or_view(store.edit(words[1]))
     if value is None or count == 0:
-        return SetReply(())
+        return _reply([])
     if count >= len(value):
         store.delete(words[1])
-        return _all_members(value)
+        return _reply(_members(value))
     random = context.random.random
-    return SetReply([value.take_at(int(random() * len(value.items))) for _ in range(count)])
+    return _reply([value.take_at(int(random() * len(value.items))) for _ in range(count)])
 
 
 @COMMANDS.read("SRANDMEMBER key [count]", "1.0.0", "Returns random members.")
@@ -166,8 +172,11 @@ def do_srandmember(context: Context, words: Words) -> object:
     count = count_of(words[2]) if len(words) == 3 else 1
     value = _set_or_view(context.store.peek(words[1]))
     if len(words) == 2:
-        return value.items[int(context.random.random() * len(value.items))] if value else None
-    items = [] if value is None else value.members() if type(value) is PackedSet else value.items
+        size = 0 if value is None else len(value.items)
+        return (
+            None if value is None or not size else value.items[int(context.random.random() * size)]
+        )
+    items = _members(value)
     return [items[place] for place in pick_places(context, len(items), count)]
 
 
@@ -175,14 +184,13 @@ def do_srandmember(context: Context, words: Words) -> object:
     "SISMEMBER key member", "1.0.0", "Tells whether a set has a member.", access="", fast=True
 )
 def do_sismember(context: Context, words: Words) -> int:
-    value = _set_or_view(context.store.peek(words[1], words))
-    return 1 if value is not None and words[2] in value else 0
+    return 1 if words[2] in _lookup(_set_or_view(context.store.peek(words[1], words))) else 0
 
 
 @COMMANDS.read("SMISMEMBER key member ...", "6.2.0", "Tells which members a set has.", fast=True)
 def do_smismember(context: Context, words: Words) -> list[int]:
-    value = _set_or_view(context.store.peek(words[1], words)) or ()
-    return [1 if member in value else 0 for member in words[2:]]
+    members = _lookup(_set_or_view(context.store.peek(words[1], words)))
+    return [1 if words[at] in members else 0 for at in range(2, len(words))]
 
 
 @COMMANDS.read(
@@ -193,13 +201,21 @@ def do_smismember(context: Context, words: Words) -> list[int]:
     weigh=of_all,
 )
 def do_smembers(context: Context, words: Words) -> SetReply:
-    return _all_members(_set_or_view(context.store.peek(words[1])))
+    return _reply(_members(_set_or_view(context.store.peek(words[1]))))
 
 
 @COMMANDS.read("SCARD key", "1.0.0", "Counts the members of a set.", access="", fast=True)
 def do_scard(context: Context, words: Words) -> int:
     value = _set_or_view(context.store.peek(words[1]))
-    return 0 if value is None else len(value)
+    return 0 if value is None else len(value.items)
+
+
+def _moves_nothing(context: Context, words: Words) -> object:
+    store = context.store
+    giver = _set_or_view(store.peek(words[1], words))
+    if giver is None or store.kind(words[2]) not in (None, RedisSet):
+        return NotImplemented
+    return NotImplemented if words[3] in _lookup(giver) else 0
 
 
 @COMMANDS.write(
@@ -207,6 +223,7 @@ def do_scard(context: Context, words: Words) -> int:
     "1.0.0",
     "Moves a member to another set.",
     needs_key=True,
+    idle=_moves_nothing,
     grows=False,
     access="RW W",
     fast=True,
@@ -238,12 +255,22 @@ def do_smove(context: Context, words: Words) -> int:
 
 def _operands(find: Callable[[Hashable], object], keys: Words) -> list[RedisSet]:
     """The set at each distinct key; a missing key counts as empty. Raises WrongType."""
-    return [_set(find(key)) or RedisSet() for key in dict.fromkeys(keys)]
+    sets = [_set(find(key)) for key in dict.fromkeys(keys)]
+    return [RedisSet() if value is None else value for value in sets]
+
+
+def _smallest_first(sets: list[RedisSet]) -> list[RedisSet]:
+    return sorted(sets, key=_size)
+
+
+def _size(value: RedisSet) -> int:
+    """Like `len`, which runs in the interpreter for a set."""
+    return len(value.items)
 
 
 def _inter(sets: list[RedisSet]) -> list[Hashable]:
     """The intersection, in the order of the smallest set."""
-    smallest, *others = sorted(sets, key=len)
+    smallest, *others = _smallest_first(sets)
     kept = smallest.items
     for other in others:
         places = other.places
@@ -253,12 +280,15 @@ def _inter(sets: list[RedisSet]) -> list[Hashable]:
     return kept
 
 
-def _union(sets: list[RedisSet]) -> RedisSet:
+def _union(sets: list[RedisSet]) -> list[Hashable]:
     """The union, in order of first appearance."""
-    result = sets[0].copy()
+    first = sets[0].places
+    added: dict[Any, None] = {}
     for other in sets[1:]:
-        result.add_all(other.items)
-    return result
+        for member in other.items:
+            if member not in first:
+                added[member] = None
+    return sets[0].items + list(added)
 
 
 def _diff(first: RedisSet, others: list[RedisSet]) -> list[Hashable]:
@@ -288,7 +318,7 @@ def _difference(find: Callable[[Hashable], object], keys: Words) -> tuple[RedisS
     price=costs.intersection,
 )
 def do_sinter(context: Context, words: Words) -> SetReply:
-    return SetReply(_inter(_operands(context.store.find, words[1:])))
+    return _reply(_inter(_operands(context.store.find, words[1:])))
 
 
 @COMMANDS.read(
@@ -299,7 +329,7 @@ def do_sinter(context: Context, words: Words) -> SetReply:
     price=costs.all_elements(4),
 )
 def do_sunion(context: Context, words: Words) -> SetReply:
-    return SetReply(_union(_operands(context.store.find, words[1:])).items)
+    return _reply(_union(_operands(context.store.find, words[1:])))
 
 
 @COMMANDS.read(
@@ -310,12 +340,17 @@ def do_sunion(context: Context, words: Words) -> SetReply:
     price=costs.difference,
 )
 def do_sdiff(context: Context, words: Words) -> SetReply:
-    return SetReply(_difference(context.store.find, words[1:])[1])
+    return _reply(_difference(context.store.find, words[1:])[1])
 
 
-def _part(whole: RedisSet, members: list[Hashable]) -> RedisSet:
-    """Build a subset of `whole`. Copying is faster if it has all the members."""
-    return whole.copy() if len(members) == len(whole.items) else RedisSet(members)
+def _made_from(source: RedisSet, members: list[Hashable]) -> RedisSet:
+    """Build a set of distinct members. They are a part of `source`, or begin with all of it."""
+    made: RedisSet = _new_object(RedisSet)
+    places = source.places.copy() if len(members) >= len(source.items) else {}
+    for at in range(len(places), len(members)):
+        places[members[at]] = at
+    made.items, made.places = members.copy(), places
+    return made
 
 
 @COMMANDS.write(
@@ -330,7 +365,7 @@ def _part(whole: RedisSet, members: list[Hashable]) -> RedisSet:
 def do_sinterstore(context: Context, words: Words) -> int:
     store = context.store
     sets = _operands(store.find_source, words[2:])
-    return store.put_result(words[1], _part(min(sets, key=len), _inter(sets)))
+    return store.put_result(words[1], _made_from(min(sets, key=_size), _inter(sets)))
 
 
 @COMMANDS.write(
@@ -345,7 +380,8 @@ def do_sinterstore(context: Context, words: Words) -> int:
 )
 def do_sunionstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _union(_operands(store.find_source, words[2:])))
+    sets = _operands(store.find_source, words[2:])
+    return store.put_result(words[1], _made_from(sets[0], _union(sets)))
 
 
 @COMMANDS.write(
@@ -360,7 +396,7 @@ def do_sunionstore(context: Context, words: Words) -> int:
 )
 def do_sdiffstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _part(*_difference(store.find_source, words[2:])))
+    return store.put_result(words[1], _made_from(*_difference(store.find_source, words[2:])))
 
 
 @COMMANDS.read(
@@ -382,9 +418,19 @@ def do_sintercard(context: Context, words: Words) -> int:
         if option(rest[at]) != "LIMIT" or at + 1 >= len(rest):
             raise syntax_error()
         limit = positive(rest[at + 1], "LIMIT can't be negative")
-    smallest, *others = sorted(_operands(context.store.find, words[2 : 2 + keys_count]), key=len)
-    shared = (member for member in smallest.items if all(other.has(member) for other in others))
-    return sum(1 for _ in islice(shared, limit or None))
+    sets = _smallest_first(_operands(context.store.find, words[2 : 2 + keys_count]))
+    return count_shared(sets[0].items, [other.places for other in sets[1:]], limit)
+
+
+def count_shared(members: Iterable[Any], others: list[dict[Any, Any]], limit: int) -> int:
+    """Count the members that are in all `others`, and stop at `limit` unless that is 0."""
+    count = 0
+    for member in members:
+        if all(member in other for other in others):
+            count += 1
+            if count == limit:
+                break
+    return count
 
 
 @COMMANDS.read(
@@ -404,5 +450,4 @@ def do_sscan(context: Context, words: Words) -> list[object]:
         return ["0", []]
     pattern, count, _ = read_scan(words, 3, "", is_newer)
     after, members = store.scans.elements(words[1], value, cursor, count)
-    matches = glob(pattern)
-    return [str(after), [member for member in members if matches(member)]]
+    return [str(after), list(matching(pattern, members))]

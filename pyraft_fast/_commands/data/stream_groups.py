@@ -3,7 +3,6 @@
 Times use the log's clock, so changing a wall clock does not make a consumer look idle.
 """
 
-import sys
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands import growth
@@ -11,7 +10,7 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.stream_ids import read_any, read_end, read_id, read_start
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.spec import LINEAR, Commands, sub
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Store
@@ -33,6 +32,7 @@ COMMANDS: Final = Commands("stream")
 
 _CLAIMED: Final = 100  # the default COUNT of XAUTOCLAIM
 _SCAN_FACTOR: Final = 10  # it examines at most this many times COUNT entries
+_PENDING_STEP: Final = 256  # ids that XPENDING fetches at a time, once IDLE has passed over some
 _HELP: Final = (
     "XGROUP CREATE key group <id|$> [MKSTREAM] [ENTRIESREAD count]",
     "XGROUP SETID key group <id|$> [ENTRIESREAD count]",
@@ -246,6 +246,7 @@ def do_xack(context: Context, words: Words) -> int:
     "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]",
     "5.0.0",
     "Lists entries that have not been acknowledged.",
+    complexity=LINEAR,
     price=costs.pending,
 )
 def do_xpending(context: Context, words: Words) -> list[object]:
@@ -272,14 +273,14 @@ def do_xpending(context: Context, words: Words) -> list[object]:
 
     found: list[Any] = []
     now_ms = context.store.now_ms
-    for entry_id in pending.between(start, end + 1, sys.maxsize if idle_ms else count):
-        known = group.deliveries[entry_id]
-        idle = now_ms - known.time_ms
-        if idle_ms and idle < idle_ms:
-            continue
-        if len(found) == count:
-            break
-        found.append([shown_id(entry_id), known.consumer.name, max(idle, 0), known.count])
+    step = count
+    while len(found) < count and (ids := pending.between(start, end + 1, step)):
+        for entry_id in ids:
+            known = group.deliveries[entry_id]
+            idle = now_ms - known.time_ms
+            if len(found) < count and (not idle_ms or idle >= idle_ms):
+                found.append([shown_id(entry_id), known.consumer.name, max(idle, 0), known.count])
+        start, step = ids[-1] + 1, _PENDING_STEP
     return found
 
 

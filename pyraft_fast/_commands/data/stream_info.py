@@ -1,7 +1,7 @@
 """XINFO: describes a stream, its groups and their consumers."""
 
 import sys
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast._commands.data.streams import shown, stream
@@ -31,8 +31,8 @@ _HELP: Final = (
 )
 
 
-def _sorted[T](named: dict[str, T]) -> list[tuple[str, T]]:
-    return sorted(named.items(), key=lambda item: byte_text(item[0]))
+def _sorted(named: dict[str, Any]) -> list[Any]:
+    return [(name, named[name]) for name in sorted(named, key=byte_text)]
 
 
 def _of_stream(store: Store, value: Stream, words: Words) -> Map:
@@ -60,7 +60,7 @@ def _of_stream(store: Store, value: Stream, words: Words) -> Map:
     if len(words) > 3:
         about["entries"] = list(map(shown, value.behind(-1, count, keeps_raw=True)))
         groups = _sorted(value.groups)
-        about["groups"] = [_whole_group(store, value, *named, count) for named in groups]
+        about["groups"] = [_whole_group(store, value, name, group, count) for name, group in groups]
         return about
     about["groups"] = len(value.groups)
     about["first-entry"] = shown(value.entries.first()) if blocks else None

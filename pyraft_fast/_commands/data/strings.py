@@ -757,7 +757,8 @@ def do_incrbyfloat(context: Context, words: Words) -> str:
     store = context.store
     key = words[1]
     old = store.find_for_write(key)
-    value = longdouble.add("0" if old is None else shown(old), words[2])
+    augend = longdouble.parse("0" if old is None else shown(old))
+    value = longdouble.add(augend, longdouble.parse(words[2]))
     stored, value = typed_fraction(store, old, words[2], value)
     store.data.keep(key, stored)
     return value

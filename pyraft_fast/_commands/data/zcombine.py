@@ -4,85 +4,89 @@ Members of plain sets have a score of 1. Scores are added from the smallest set 
 in Redis, because the order affects the last digit of a sum.
 """
 
-from collections.abc import Callable, Hashable, Iterator, Mapping
-from itertools import islice
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable
+from typing import Any, Final
 
 from pyraft_fast._commands.data import costs
+from pyraft_fast._commands.data.sets import count_shared
 from pyraft_fast._commands.data.zrange import do_zrange
 from pyraft_fast._commands.data.zsets import zset
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
-from pyraft_fast._store.store import Context, Key
+from pyraft_fast._native._ranks import Ranks
+from pyraft_fast._store.store import Context, Key, Store
 from pyraft_fast._store.types import Pairs, RedisSet, SortedSet
 from pyraft_fast._store.words import Words, integer, number, option, positive, syntax_error
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("sorted-set")
 
-Scores = Mapping[Any, float]
-Aggregate = Callable[[float, float], float]
-
 REPEATED_MAX: Final = 1_000_000  # members of sets that a command repeats: about half a second
 
-
-class _ScoredSet(Mapping[Any, float]):
-    """A plain set, viewed as members with a score of 1."""
-
-    __slots__ = ("_members",)
-
-    def __init__(self, members: RedisSet) -> None:
-        self._members = members
-
-    def __getitem__(self, member: Hashable) -> float:
-        if member in self._members.places:
-            return 1.0
-        raise KeyError(member)
-
-    def __iter__(self) -> Iterator[Hashable]:
-        return iter(self._members.items)
-
-    def __len__(self) -> int:
-        return len(self._members.items)
+_STORE_OPTIONS: Final = ("WEIGHTS", "AGGREGATE")
+_READ_OPTIONS: Final = ("WEIGHTS", "AGGREGATE", "WITHSCORES")
 
 
-class _Source(NamedTuple):
-    scores: Scores
-    weight: float
+class _Operand:
+    """A sorted set, or a plain set whose members all have the score 1. Raises WrongType."""
+
+    def __init__(self, value: object) -> None:
+        self.entries: dict[Any, Any] = {}  # by member: its score, or its place in a plain set
+        self.plain_members: list[Any] | None = None
+        if type(value) is SortedSet:
+            self.entries = value.scores
+        elif type(value) is RedisSet:
+            self.entries, self.plain_members = value.places, value.items
+        elif value is not None:
+            raise WrongType
+
+    def scores(self) -> dict[Any, Any]:
+        """All members with their scores, in a dict that must not be changed."""
+        return (
+            self.entries if self.plain_members is None else dict.fromkeys(self.plain_members, 1.0)
+        )
 
 
-class _CombineOptions(NamedTuple):
-    weights: list[float]
-    aggregate: Aggregate
-    has_scores: bool
-    limit: int  # 0 means no limit
+class _Options:
+    def __init__(self, count: int) -> None:
+        self.weights = [1.0] * count
+        self.aggregate = "SUM"
+        self.has_scores = False
+        self.limit = 0  # 0 means no limit
+
+    def read(self, rest: Words, allowed: tuple[str, ...]) -> None:
+        """Parse the words that follow the keys."""
+        at, count = 0, len(self.weights)
+        while at < len(rest):
+            name, left = option(rest[at]), len(rest) - at - 1
+            if name not in allowed:
+                raise syntax_error()
+            if name == "WEIGHTS" and left >= count:
+                given = rest[at + 1 : at + 1 + count]
+                self.weights = [number(word, "weight value is not a float") for word in given]
+                at += count
+            elif name == "AGGREGATE" and left and option(rest[at + 1]) in ("SUM", "MIN", "MAX"):
+                self.aggregate = option(rest[at + 1])
+                at += 1
+            elif name == "LIMIT" and left:
+                self.limit = positive(rest[at + 1], "LIMIT can't be negative")
+                at += 1
+            elif name == "WITHSCORES":
+                self.has_scores = True
+            else:
+                raise syntax_error()
+            at += 1
 
 
-def _sum(one: float, other: float) -> float:
-    total = one + other
-    return total if total == total else 0.0  # inf - inf
+def _aggregated(aggregate: str, one: float, other: float) -> float:
+    if aggregate == "SUM":
+        return _zero_for_nan(one + other)
+    return other if (other < one if aggregate == "MIN" else other > one) else one
 
 
-def _min(one: float, other: float) -> float:
-    return other if other < one else one
-
-
-def _max(one: float, other: float) -> float:
-    return other if other > one else one
-
-
-_AGGREGATES: Final[dict[str, Aggregate]] = {"SUM": _sum, "MIN": _min, "MAX": _max}
-
-
-def _scores(value: object) -> Scores:
-    """A stored value as a mapping from members to scores. Raises WrongType."""
-    if value is None:
-        return {}
-    if type(value) is SortedSet:
-        return value.scores
-    if type(value) is RedisSet:
-        return _ScoredSet(value)
-    raise WrongType
+def _zero_for_nan(score: float) -> float:
+    """Redis takes inf - inf and 0 * inf for 0."""
+    return score if score == score else 0.0
 
 
 def _read_keys(words: Words, at: int) -> tuple[Words, Words]:
@@ -96,118 +100,97 @@ def _read_keys(words: Words, at: int) -> tuple[Words, Words]:
     return words[at + 1 : at + 1 + count], words[at + 1 + count :]
 
 
-def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _CombineOptions:
-    """Parse the options that follow `count` keys."""
-    weights, has_scores, limit = [1.0] * count, False, 0
-    aggregate: Aggregate = _sum
-    at = 0
-    while at < len(rest):
-        name, left = option(rest[at]), len(rest) - at - 1
-        if name not in allowed:
-            raise syntax_error()
-        if name == "WEIGHTS" and left >= count:
-            given = rest[at + 1 : at + 1 + count]
-            weights = [number(word, "weight value is not a float") for word in given]
-            at += count
-        elif name == "AGGREGATE" and left and option(rest[at + 1]) in _AGGREGATES:
-            aggregate = _AGGREGATES[option(rest[at + 1])]
-            at += 1
-        elif name == "LIMIT" and left:
-            limit = positive(rest[at + 1], "LIMIT can't be negative")
-            at += 1
-        elif name == "WITHSCORES":
-            has_scores = True
-        else:
-            raise syntax_error()
-        at += 1
-    return _CombineOptions(weights, aggregate, has_scores, limit)
-
-
-def _union(sources: list[_Source], aggregate: Aggregate) -> dict[str, float]:
-    result: dict[Any, float] = {}
-    for scores, weight in sources:
-        for member, score in scores.items():
-            weighted = weight * score
-            if weighted != weighted:  # 0 * inf
-                weighted = 0.0
+def _union(sources: list[tuple[_Operand, float]], aggregate: str) -> dict[Any, Any]:
+    result: dict[Any, Any] = {}
+    for operand, weight in sources:
+        for member, score in operand.scores().items():
+            weighted = _zero_for_nan(weight * float(score))
             old = result.get(member)
-            result[member] = weighted if old is None else aggregate(old, weighted)
+            result[member] = weighted if old is None else _aggregated(aggregate, old, weighted)
     return result
 
 
-def _inter(sources: list[_Source], aggregate: Aggregate) -> dict[str, float]:
-    (smallest, first_weight), *others = sources
-    result: dict[Any, float] = {}
-    for member, score in smallest.items():
-        total = first_weight * score
-        if total != total:
-            total = 0.0
-        for scores, weight in others:
-            other = scores.get(member)
-            if other is None:
+def _inter(sources: list[tuple[_Operand, float]], aggregate: str) -> dict[Any, Any]:
+    smallest, first_weight = sources[0]
+    others = sources[1:]
+    result: dict[Any, Any] = {}
+    for member, score in smallest.scores().items():
+        total = _zero_for_nan(first_weight * float(score))
+        for operand, weight in others:
+            entry = operand.entries.get(member)
+            if entry is None:
                 break
-            total = aggregate(total, weight * other)
+            other = float(entry) if operand.plain_members is None else 1.0
+            total = _aggregated(aggregate, total, weight * other)
         else:
             result[member] = total
     return result
 
 
-def _operands(find: Callable[[Key], object], keys: Words) -> dict[Key, Scores]:
-    """The members and scores at each distinct key."""
-    return {key: _scores(find(key)) for key in dict.fromkeys(keys)}
+def _operands(find: Callable[[Key], object], keys: Words) -> dict[Any, _Operand]:
+    """The set at each distinct key."""
+    return {key: _Operand(find(key)) for key in dict.fromkeys(keys)}
+
+
+def _size(operand: _Operand) -> int:
+    return len(operand.entries)
+
+
+def _size_of_source(source: Any) -> int:
+    return _size(source[0])
 
 
 def _combined(
-    find: Callable[[Key], object],
-    words: Words,
-    at: int,
-    combine: Callable[..., dict[str, float]],
-) -> tuple[SortedSet, bool]:
+    find: Callable[[Key], object], words: Words, at: int, is_union: bool
+) -> tuple[dict[Any, Any], bool]:
     """Compute the union or intersection, and tell whether WITHSCORES was given.
 
     A short command can name the same large set many times, so repeats are limited.
     """
     keys, rest = _read_keys(words, at)
     known = _operands(find, keys)
-    allowed = _STORE_OPTIONS if at == 2 else _READ_OPTIONS
-    options = _read_options(rest, len(keys), allowed)
+    options = _Options(len(keys))
+    options.read(rest, _STORE_OPTIONS if at == 2 else _READ_OPTIONS)
     if len(known) < len(keys):
-        again = sum(len(known[key]) for key in keys) - sum(map(len, known.values()))
+        again = sum(_size(known[key]) for key in keys) - sum(map(_size, known.values()))
         if again > REPEATED_MAX:
             raise CommandError(
                 f"sets that are named again have {again} members in all, "
                 f"more than {REPEATED_MAX}: name each once, with WEIGHTS"
             )
-    sources = [_Source(known[key], w) for key, w in zip(keys, options.weights, strict=True)]
-    sources.sort(key=lambda source: len(source.scores))
-    return SortedSet(combine(sources, options.aggregate).items()), options.has_scores
-
-
-_STORE_OPTIONS: Final = frozenset({"WEIGHTS", "AGGREGATE"})
-_READ_OPTIONS: Final = _STORE_OPTIONS | {"WITHSCORES"}
+    sources = [(known[keys[place]], weight) for place, weight in enumerate(options.weights)]
+    sources.sort(key=_size_of_source)
+    aggregate = options.aggregate
+    scores = _union(sources, aggregate) if is_union else _inter(sources, aggregate)
+    return scores, options.has_scores
 
 
 def _difference(
-    find: Callable[[Key], object], words: Words, at: int, allowed: frozenset[str]
-) -> tuple[SortedSet, bool]:
+    find: Callable[[Key], object], words: Words, at: int
+) -> tuple[dict[Any, Any], bool]:
     keys, rest = _read_keys(words, at)
     known = _operands(find, keys)
-    options = _read_options(rest, len(keys), allowed)
-    first, others = known[keys[0]], [known[key] for key in dict.fromkeys(keys[1:])]
-    kept = dict(first)
-    for other in others:  # iterate over the smaller side
-        if len(other) < len(kept):
+    options = _Options(0)
+    options.read(rest, () if at == 2 else ("WITHSCORES",))
+    kept = known[keys[0]].scores().copy()
+    for key in dict.fromkeys(keys[1:]):
+        other = known[key].entries
+        if len(other) < len(kept):  # iterate over the smaller side
             for member in other:
                 kept.pop(member, None)
         else:
             kept = {member: score for member, score in kept.items() if member not in other}
-    return SortedSet(kept.items()), options.has_scores
+    return kept, options.has_scores
 
 
-def _reply(result: SortedSet, has_scores: bool) -> Pairs | list[str]:
-    if has_scores:
-        return Pairs.of_flat(result.flat(0, len(result)))
-    return result.members(0, len(result))
+def _reply(result: tuple[dict[Any, Any], bool]) -> list[Any]:
+    scores, has_scores = result
+    ranks = Ranks(scores.items())
+    return Pairs(ranks.flat(0, len(scores))) if has_scores else ranks.members(0, len(scores))
+
+
+def _store(store: Store, key: Key, scores: dict[Any, Any]) -> int:
+    return store.put_result(key, SortedSet(scores))
 
 
 @COMMANDS.read(
@@ -217,8 +200,8 @@ def _reply(result: SortedSet, has_scores: bool) -> Pairs | list[str]:
     complexity=LOG_LINEAR,
     price=costs.all_elements(40),
 )
-def do_zunion(context: Context, words: Words) -> Pairs | list[str]:
-    return _reply(*_combined(context.store.find, words, 1, _union))
+def do_zunion(context: Context, words: Words) -> list[Any]:
+    return _reply(_combined(context.store.find, words, 1, is_union=True))
 
 
 @COMMANDS.read(
@@ -228,8 +211,8 @@ def do_zunion(context: Context, words: Words) -> Pairs | list[str]:
     complexity=LOG_LINEAR,
     price=costs.intersection,
 )
-def do_zinter(context: Context, words: Words) -> Pairs | list[str]:
-    return _reply(*_combined(context.store.find, words, 1, _inter))
+def do_zinter(context: Context, words: Words) -> list[Any]:
+    return _reply(_combined(context.store.find, words, 1, is_union=False))
 
 
 @COMMANDS.read(
@@ -239,8 +222,8 @@ def do_zinter(context: Context, words: Words) -> Pairs | list[str]:
     complexity=LOG_LINEAR,
     price=costs.difference,
 )
-def do_zdiff(context: Context, words: Words) -> Pairs | list[str]:
-    return _reply(*_difference(context.store.find, words, 1, frozenset({"WITHSCORES"})))
+def do_zdiff(context: Context, words: Words) -> list[Any]:
+    return _reply(_difference(context.store.find, words, 1))
 
 
 @COMMANDS.write(
@@ -256,7 +239,7 @@ def do_zdiff(context: Context, words: Words) -> Pairs | list[str]:
 )
 def do_zunionstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _combined(store.find_source, words, 2, _union)[0])
+    return _store(store, words[1], _combined(store.find_source, words, 2, is_union=True)[0])
 
 
 @COMMANDS.write(
@@ -272,7 +255,7 @@ def do_zunionstore(context: Context, words: Words) -> int:
 )
 def do_zinterstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _combined(store.find_source, words, 2, _inter)[0])
+    return _store(store, words[1], _combined(store.find_source, words, 2, is_union=False)[0])
 
 
 @COMMANDS.write(
@@ -288,7 +271,7 @@ def do_zinterstore(context: Context, words: Words) -> int:
 )
 def do_zdiffstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _difference(store.find_source, words, 2, frozenset())[0])
+    return _store(store, words[1], _difference(store.find_source, words, 2)[0])
 
 
 @COMMANDS.read(
@@ -301,10 +284,10 @@ def do_zdiffstore(context: Context, words: Words) -> int:
 def do_zintercard(context: Context, words: Words) -> int:
     keys, rest = _read_keys(words, 1)
     known = _operands(context.store.find, keys)
-    limit = _read_options(rest, len(keys), frozenset({"LIMIT"})).limit
-    smallest, *others = sorted(known.values(), key=len)
-    shared = (member for member in smallest if all(member in other for other in others))
-    return sum(1 for _ in islice(shared, limit or None))
+    options = _Options(0)
+    options.read(rest, ("LIMIT",))
+    smallest, *others = sorted(known.values(), key=_size)
+    return count_shared(smallest.entries, [other.entries for other in others], options.limit)
 
 
 @COMMANDS.write(
@@ -323,5 +306,6 @@ def do_zrangestore(context: Context, words: Words) -> int:
         raise syntax_error()
     store = context.store
     members = do_zrange(context, words[1:])
-    source = zset(store.find(words[2])) or SortedSet()
-    return store.put_result(words[1], SortedSet((name, source.scores[name]) for name in members))
+    source = zset(store.find(words[2]))
+    scores = {} if source is None else source.scores
+    return _store(store, words[1], {member: scores[member] for member in members})

@@ -5,7 +5,6 @@ Every range is first converted to (start, stop) ranks, so the commands share the
 
 import re
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
 from functools import partial
 from math import inf
 from typing import Any, Final
@@ -39,7 +38,6 @@ _HEXADECIMAL: Final = re.compile(
     r"\s*[-+]?0x([\da-f]+(\.[\da-f]*)?|\.[\da-f]+)(p[-+]?\d+)?", re.ASCII | re.IGNORECASE
 )
 _NOT_LEX: Final = "min or max not valid string range item"
-_new_list: Final[Any] = list.__new__
 
 
 # These are not named tuples, which mypyc would build in the interpreter.
@@ -69,6 +67,8 @@ def _score_bound(word: object) -> _Bound:
 
 def _loose_number(text: str) -> float:
     """Parse a score bound as Redis does: it ends at a NUL, empty is 0, and overflow is infinite."""
+    if text == "+inf" or text == "-inf":  # the usual open ends
+        return inf if text == "+inf" else -inf
     text = text.partition("\0")[0]
     if not text:
         return 0.0
@@ -93,39 +93,26 @@ def _lex_bound(word: object) -> _Bound:
     return _Bound(byte_text(text[1:]), text[0] == "(")
 
 
-def _score_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
-    ranks = ranks_of(value)
-    return (
-        ranks.place_of_score(low.value, low.open),
-        ranks.place_of_score(high.value, not high.open),
-    )
+def _lex_place(store: Store, ranks: Any, bound: _Bound, above: bool) -> int:
+    size = len(ranks)
+    if bound.value is None:
+        return size if bound.open else 0
+    has_several_scores = size > 1 and ranks.flat(0, 1)[1] != ranks.flat(size - 1, size)[1]
+    if has_several_scores and store.allows(rules.SCORED_LEX_RANGES):
+        return _place_among_scores(ranks, bound.value, above)
+    place: int = ranks.place_of_key(bound.value, above)
+    return place
 
 
-def _lex_places(store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
-    def place(bound: _Bound, above: bool) -> int:
-        if bound.value is None:
-            return len(value) if bound.open else 0
-        if _has_several_scores(value) and store.allows(rules.SCORED_LEX_RANGES):
-            return _place_among_scores(value, bound.value, above)
-        return value.place_of_key(bound.value, above)
-
-    return place(low, low.open), place(high, not high.open)
-
-
-def _has_several_scores(value: Ranked) -> bool:
-    size = len(value)
-    return size > 1 and value.flat(0, 1)[1] != value.flat(size - 1, size)[1]
-
-
-def _place_among_scores(value: Ranked, key: str, above: bool) -> int:
+def _place_among_scores(ranks: Any, key: str, above: bool) -> int:
     """As in Redis, the result is meaningful only if the names are in the order of the scores."""
 
     def name_at(rank: int) -> str:
-        return byte_text(value.members(rank, rank + 1)[0])
+        return byte_text(ranks.members(rank, rank + 1)[0])
 
     if above:
-        return bisect_right(range(len(value)), key, key=name_at)
-    return bisect_left(range(len(value)), key, key=name_at)
+        return bisect_right(range(len(ranks)), key, key=name_at)
+    return bisect_left(range(len(ranks)), key, key=name_at)
 
 
 def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _RangeOptions:
@@ -158,7 +145,7 @@ def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Rang
 
 def _range(
     context: Context, words: Words, by: str, backwards: bool, modern: bool = False
-) -> Sequence[str | float]:
+) -> list[Any]:
     options = _read_options(words, by, backwards, modern)
     low, high = words[2], words[3]
     if options.by == "RANK":
@@ -183,7 +170,7 @@ def _range(
 
 def _by_rank(
     context: Context, key: Key, first: int, last: int, options: _RangeOptions
-) -> Sequence[str | float]:
+) -> list[Any]:
     value = zset_or_view(context.store.peek(key))
     if value is None:
         return []
@@ -194,14 +181,12 @@ def _by_rank(
     return _shown(value, start, stop, options)
 
 
-def _shown(value: Ranked, start: int, stop: int, options: _RangeOptions) -> Sequence[str | float]:
+def _shown(value: Ranked, start: int, stop: int, options: _RangeOptions) -> list[Any]:
     if start >= stop:
         return []
     if options.scores:
-        reply: list[Any] = _new_list(Pairs)  # its constructor would run in the interpreter
-        reply.extend(ranks_of(value).flat(start, stop, options.backwards))
-        return reply
-    members: list[str] = ranks_of(value).members(start, stop, options.backwards)
+        return Pairs(ranks_of(value).flat(start, stop, options.backwards))
+    members: list[Any] = ranks_of(value).members(start, stop, options.backwards)
     return members
 
 
@@ -210,9 +195,12 @@ def _read_bound(by: str, word: object) -> _Bound:
 
 
 def _places(by: str, store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
-    return (
-        _score_places(value, low, high) if by == "SCORE" else _lex_places(store, value, low, high)
-    )
+    ranks = ranks_of(value)
+    if by == "LEX":
+        start = _lex_place(store, ranks, low, low.open)
+        return start, _lex_place(store, ranks, high, not high.open)
+    start = ranks.place_of_score(low.value, low.open)
+    return start, ranks.place_of_score(high.value, not high.open)
 
 
 @COMMANDS.read(
@@ -233,7 +221,7 @@ def do_zrange(context: Context, words: Words) -> Any:
     weigh=of_ranks,
     quick_if=quick_reads.has_few_ranks,
 )
-def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:
+def do_zrevrange(context: Context, words: Words) -> list[Any]:
     return _range(context, words, "RANK", backwards=True)
 
 
@@ -243,7 +231,7 @@ def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:
     "Returns a range by score.",
     quick_if=quick_reads.is_small,
 )
-def do_zrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
+def do_zrangebyscore(context: Context, words: Words) -> list[Any]:
     return _range(context, words, "SCORE", backwards=False)
 
 
@@ -253,7 +241,7 @@ def do_zrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     "Returns a range by score, in reverse.",
     quick_if=quick_reads.is_small,
 )
-def do_zrevrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
+def do_zrevrangebyscore(context: Context, words: Words) -> list[Any]:
     return _range(context, words, "SCORE", backwards=True)
 
 
@@ -263,7 +251,7 @@ def do_zrevrangebyscore(context: Context, words: Words) -> Sequence[str | float]
     "Returns a lexical range.",
     quick_if=quick_reads.is_small,
 )
-def do_zrangebylex(context: Context, words: Words) -> Sequence[str | float]:
+def do_zrangebylex(context: Context, words: Words) -> list[Any]:
     return _range(context, words, "LEX", backwards=False)
 
 
@@ -273,7 +261,7 @@ def do_zrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     "Returns a lexical range in reverse.",
     quick_if=quick_reads.is_small,
 )
-def do_zrevrangebylex(context: Context, words: Words) -> Sequence[str | float]:
+def do_zrevrangebylex(context: Context, words: Words) -> list[Any]:
     return _range(context, words, "LEX", backwards=True)
 
 

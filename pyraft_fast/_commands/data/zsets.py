@@ -21,11 +21,10 @@ from pyraft_fast._store.types import Pairs, SortedSet
 from pyraft_fast._store.words import (
     INT64_MAX,
     OUT_OF_RANGE,
-    Reply,
     Words,
     arity_error,
     count_of,
-    glob,
+    matching,
     number,
     option,
     positive,
@@ -75,7 +74,7 @@ def keeps_all_scores(context: Context, words: Words) -> object:
     is_increment = "INCR" in options
     for at in range(first, len(words), 2):
         score = number(words[at])
-        old = None if value is None else _score_of(value, words[at + 1])
+        old = None if value is None else score_of(value, words[at + 1])
         if is_increment and old is not None:
             score += old
         if score != score or (_allowed(options, old, score) and (is_increment or old != score)):
@@ -83,7 +82,7 @@ def keeps_all_scores(context: Context, words: Words) -> object:
     return None if is_increment else 0
 
 
-def _score_of(value: Any, member: Any) -> Any:
+def score_of(value: Any, member: Any) -> Any:
     """Like `value.score`, which runs in the interpreter for an unpacked set."""
     return value.scores.get(member) if type(value) is _SORTED_SET else value.score(member)
 
@@ -144,7 +143,7 @@ def _zadd_with_options(store: Store, words: Words) -> int | float | None:
     added = changed = 0
     result: float | None = None
     for member, amount in pairs:
-        old = value.score(member)
+        old = score_of(value, member)
         score = amount + old if "INCR" in options and old is not None else amount
         if score != score:
             raise CommandError("resulting score is not a number (NaN)")
@@ -186,7 +185,7 @@ def do_zincrby(context: Context, words: Words) -> float:
     value = zset_or_view(store.edit(key, words, SortedSet))
     if value is None or (type(value) is SortedSet and not value.scores):
         value = SortedSet()
-    score = amount + (value.score(member) or 0.0)
+    score = amount + (score_of(value, member) or 0.0)
     if score != score:
         raise CommandError("resulting score is not a number (NaN)")
     value.add(member, score)
@@ -224,13 +223,18 @@ def do_zrem(context: Context, words: Words) -> int:
 @COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.", fast=True)
 def do_zscore(context: Context, words: Words) -> float | None:
     value = zset_or_view(context.store.peek(words[1], words))
-    return None if value is None else _score_of(value, words[2])
+    return None if value is None else score_of(value, words[2])
 
 
 @COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.", fast=True)
 def do_zmscore(context: Context, words: Words) -> list[float | None]:
-    value = zset_or_view(context.store.peek(words[1], words)) or SortedSet()
-    return [_score_of(value, member) for member in words[2:]]
+    return scores_of(context.store, words, len(words))
+
+
+def scores_of(store: Store, words: Words, stop: int) -> list[Any]:
+    """The score or None for each word after the key, up to `stop`. Raises WrongType."""
+    value = zset_or_view(store.peek(words[1], words))
+    return [None if value is None else score_of(value, words[at]) for at in range(2, stop)]
 
 
 @COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="", fast=True)
@@ -239,18 +243,20 @@ def do_zcard(context: Context, words: Words) -> int:
     return 0 if value is None else len(value.scores)
 
 
-def _rank(store: Store, words: Words, from_highest: bool) -> Reply:
+def _rank(store: Store, words: Words, from_highest: bool) -> object:
     has_option = len(words) > 3
     if len(words) > 4:
         raise arity_error(str(words[0]).lower())
     if has_option and option(words[3]) != "WITHSCORE":
         raise syntax_error()
     value = zset_or_view(store.peek(words[1], words))
-    rank = None if value is None else value.rank(words[2])
-    if value is None or rank is None:
+    score = None if value is None else score_of(value, words[2])
+    if score is None:
         return NIL_ARRAY if has_option else None
-    rank = len(value) - 1 - rank if from_highest else rank
-    return [rank, value.score(words[2])] if has_option else rank
+    ranks = ranks_of(value)
+    rank: int = ranks.place(words[2], score)
+    rank = len(ranks) - 1 - rank if from_highest else rank
+    return [rank, score] if has_option else rank
 
 
 @COMMANDS.read(
@@ -259,7 +265,7 @@ def _rank(store: Store, words: Words, from_highest: bool) -> Reply:
     "Returns a member's rank from the lowest score.",
     fast=True,
 )
-def do_zrank(context: Context, words: Words) -> Reply:
+def do_zrank(context: Context, words: Words) -> object:
     return _rank(context.store, words, False)
 
 
@@ -269,7 +275,7 @@ def do_zrank(context: Context, words: Words) -> Reply:
     "Returns a member's rank from the highest score.",
     fast=True,
 )
-def do_zrevrank(context: Context, words: Words) -> Reply:
+def do_zrevrank(context: Context, words: Words) -> object:
     return _rank(context.store, words, True)
 
 
@@ -319,34 +325,38 @@ def _pop(store: Store, words: Words, place: int) -> list[object]:
     if len(words) == 2:
         reply: list[object] = list(value.pop_at(place))
     else:
-        reply = Pairs([value.pop_at(place) for _ in range(min(count, len(value)))])
+        reply = Pairs()
+        for _ in range(min(count, len(value))):
+            reply += value.pop_at(place)
     if not value.scores:
         store.delete(key)
     return reply
 
 
 @COMMANDS.read("ZRANDMEMBER key [count] [WITHSCORES]", "6.2.0", "Returns random members.")
-def do_zrandmember(context: Context, words: Words) -> Reply:
+def do_zrandmember(context: Context, words: Words) -> object:
     count = count_of(words[2]) if len(words) > 2 else 1
     if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHSCORES"):
         raise syntax_error()
     if len(words) == 4 and abs(count) > INT64_MAX // 2:
         raise CommandError(OUT_OF_RANGE)
-    value = zset(context.store.find(words[1])) or SortedSet()
-    if len(words) == 2:
-        if not value:
-            return None
-        place = int(context.random.random() * len(value))
-        return value.members(place, place + 1)[0]
-    places = pick_places(context, len(value), count)
-    if len(places) > len(value) // thresholds.random_rank_share:
-        members = value.members(0, len(value))
-        members = [members[place] for place in places]
-    else:
-        members = [value.members(place, place + 1)[0] for place in places]
-    if len(words) == 3:
-        return members
-    return Pairs((member, value.scores[member]) for member in members)
+    value = zset_or_view(context.store.peek(words[1]))
+    if value is None or not value.scores:
+        return None if len(words) == 2 else Pairs() if len(words) == 4 else []
+    ranks = ranks_of(value)
+    places = pick_places(context, len(ranks), count if len(words) > 2 else -1)
+    flat = _flat_at(ranks, places)
+    return flat[0] if len(words) == 2 else flat[::2] if len(words) == 3 else Pairs(flat)
+
+
+def _flat_at(ranks: Any, places: list[int]) -> list[Any]:
+    """The members at these ranks, each followed by its score."""
+    found: list[Any] = []
+    lists_all = len(places) > 1 + len(ranks) // thresholds.random_rank_share
+    flat: list[Any] = ranks.flat(0, len(ranks)) if lists_all else []
+    for place in places:
+        found += flat[2 * place : 2 * place + 2] if lists_all else ranks.flat(place, place + 1)
+    return found
 
 
 @COMMANDS.read(
@@ -366,9 +376,9 @@ def do_zscan(context: Context, words: Words) -> list[object]:
         return ["0", []]
     pattern, count, _ = read_scan(words, 3, "", is_newer)
     after, members = store.scans.elements(words[1], value, cursor, count)
-    matches = glob(pattern)
+    scores = value.scores
     reply: list[Any] = []
-    for member in members:
-        if matches(member):
-            reply += (member, float_digits(value.scores[member]))  # a string even in RESP3
+    for member in matching(pattern, members):
+        reply.append(member)
+        reply.append(float_digits(scores[member]))  # a string even in RESP3
     return [str(after), reply]

@@ -278,23 +278,23 @@ def _callable() -> list[CommandSpec]:
     """The commands that scripts may call. Some differ from those of clients."""
     data = [spec for module in MODULES for spec in module.COMMANDS.values()]
     return [
-        *(spec for spec in data if not spec.is_blocking),
-        *(
+        *[spec for spec in data if not spec.is_blocking],
+        *[
             replace(spec, level=rules.SCRIPTED_WAITS)
             for spec in data
             if spec.is_blocking and spec.waits_if is None
-        ),
-        *(_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None),
+        ],
+        *[_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None],
         CommandSpec("ping", _do_ping, READ, 0, 1),
         CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),
         CommandSpec("memory", memory_usage, READ, 1, level=3, subcommands={"usage": _USAGE}),
         CommandSpec("time", _do_time, READ),
         CommandSpec("select", lambda _, words: Status("OK"), READ, 1, 1),  # see `ScriptRun`
-        *(
+        *[
             replace(spec, function=_publish(spec.function))
             for spec in pubsub.COMMANDS.values()
             if spec.logged
-        ),
+        ],
     ]
 
 

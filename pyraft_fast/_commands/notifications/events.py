@@ -420,6 +420,11 @@ class KeyspaceEvents:
         self._wanted = letters.replace("A", EVENTS)
 
     @property
+    def is_enabled(self) -> bool:
+        """Whether events are enabled. They may have subscribers on other nodes."""
+        return bool(self._wanted)
+
+    @property
     def has_subscribers(self) -> bool:
         """Whether events are enabled and have subscribers."""
         return bool(self._wanted) and self._channels.has_event_subscribers

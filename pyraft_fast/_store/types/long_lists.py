@@ -10,8 +10,7 @@ Handlers see a RedisList. Digests and snapshots do not distinguish the two eithe
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
-from itertools import chain, islice
+from itertools import chain
 from typing import Any, SupportsIndex
 
 from pyraft_fast._base.thresholds import thresholds
@@ -27,7 +26,7 @@ from pyraft_fast._native._elements import (
     places_of,
 )
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked, unpacked_part
-from pyraft_fast._native._keyspace import block_has_numbers, packed_list
+from pyraft_fast._native._keyspace import block_has_numbers, packed_list, spliced_block
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._store.types.lists import RedisList
 from pyraft_fast.errors import CommandError
@@ -58,6 +57,16 @@ def opened_part(block: Block, start: int, stop: int) -> list[Any]:
         unpacked_part(block, start, stop) if type(block) is Packed else block[start:stop]
     )
     return items
+
+
+def _packed_forms(wanted: object, as_bytes: bytes | None) -> list[bytes]:
+    """The bytes of which a packed block has one if it holds a text, or none for other values."""
+    if type(wanted) not in (str, RawText):
+        return []
+    try:
+        return [packb(wanted)] if as_bytes is None else [packb(wanted), packb(as_bytes)]
+    except CommandError:  # a str that cannot be packed may still be in a list
+        return []
 
 
 class LongList(RedisList):
@@ -204,6 +213,11 @@ class LongList(RedisList):
 
     __copy__ = copy
 
+    def unpacked_elements(self) -> Iterator[Any]:
+        """The elements that are not in packed blocks. Those hold only scalars."""
+        blocks = [block for block in self.middle.blocks if type(block) is list]
+        return chain(self.middle.front, *blocks, _iter(self))
+
     def __contains__(self, value: object) -> bool:
         return bool(self.places(value, 1, len(self), False))
 
@@ -244,10 +258,7 @@ class LongList(RedisList):
         as_bytes: bytes | None = None,
     ) -> list[int]:
         """Like `_elements.places_of`. Blocks that cannot contain a wanted str are not unpacked."""
-        sought = []
-        if type(wanted) in (str, RawText):
-            with suppress(CommandError):  # a str that cannot be packed may still be in a list
-                sought = [packb(form) for form in (wanted, as_bytes) if form is not None]
+        sought = _packed_forms(wanted, as_bytes)
         found: list[int] = []
         passed = 0
         for size, part in self._parts(backwards):
@@ -297,10 +308,10 @@ class LongList(RedisList):
 
     def _place(self, index: SupportsIndex) -> int:
         at = index.__index__()
-        at += len(self) if at < 0 else 0
-        if not 0 <= at < len(self):
+        size = len(self)
+        if not -size <= at < size:
             raise IndexError("list index out of range")
-        return at
+        return at % size
 
     def __getitem__(self, index: Any) -> Any:
         if isinstance(index, slice):
@@ -320,13 +331,10 @@ class LongList(RedisList):
         left = min(stop, inner) - max(start, before)  # elements to take from blocks
         if left > 0:
             number, place = self._locate(max(start, before))
-            for block in islice(self.middle.blocks, number, None):
-                part = opened_part(block, place, place + left)
+            while left > 0:
+                part = opened_part(self.middle.blocks[number], place, place + left)
                 found += part
-                left -= len(part)
-                place = 0
-                if left <= 0:
-                    break
+                number, place, left = number + 1, 0, left - len(part)
         if stop > inner:
             found += between(self, start - inner, stop - inner)  # it sees only the tail
         return found
@@ -342,10 +350,7 @@ class LongList(RedisList):
         elif at >= self.middle.inner:
             _set(self, at - self.middle.inner, value)
         else:
-            number, place = self._locate(at)
-            items = opened(self.middle.blocks[number])
-            items[place] = value
-            self.middle.blocks[number] = packed_list(items)
+            self._splice(at, 1, (value,))
 
     def __delitem__(self, index: SupportsIndex | slice) -> None:
         if isinstance(index, slice):
@@ -359,10 +364,7 @@ class LongList(RedisList):
         if at < len(self.middle.front):
             del self.middle.front[at]
         else:
-            number, place = self._locate(at)
-            items = opened(self.middle.blocks[number])
-            del items[place]
-            self._replace(number, items)
+            self._splice(at, 1, ())
         self.middle.inner -= 1
 
     def _delete_slice(self, part: slice) -> None:
@@ -386,19 +388,25 @@ class LongList(RedisList):
         if at < len(self.middle.front):
             self.middle.front.insert(at, value)
         else:
-            number, place = self._locate(at)
-            items = opened(self.middle.blocks[number])
-            items.insert(place, value)
-            self._replace(number, items)
+            self._splice(at, 0, (value,))
         self.middle.inner += 1
 
-    def _replace(self, number: int, items: list[object]) -> None:
-        """Replace a block with one of a different size, splitting it if it is too large."""
-        self.middle.is_even = False
-        del self.middle.blocks[number], self.middle.sizes[number]
-        size = self.middle.block_size
-        halves = [items[:size], items[size:]] if len(items) > 2 * size else [items]
-        for part in reversed(halves):
-            if part:
-                self.middle.blocks.insert(number, packed_list(part))
-                self.middle.sizes.insert(number, len(part))
+    def _splice(self, at: int, removed: int, added: tuple[object, ...]) -> None:
+        """Replace elements of the block that holds `at`, and split that if it gets too large."""
+        middle = self.middle
+        number, place = self._locate(at)
+        block, size = middle.blocks[number], middle.sizes[number] + len(added) - removed
+        middle.is_even &= len(added) == removed
+        if 0 < size <= 2 * middle.block_size:
+            spliced = spliced_block(block, place, place + removed, added)
+            if spliced is not None:
+                middle.blocks[number], middle.sizes[number] = spliced, size
+                return
+
+        items = opened(block)
+        items[place : place + removed] = added
+        del middle.blocks[number], middle.sizes[number]
+        half = middle.block_size if size > 2 * middle.block_size else size
+        for part in filter(None, (items[half:], items[:half])):
+            middle.blocks.insert(number, packed_list(part))
+            middle.sizes.insert(number, len(part))

@@ -14,16 +14,6 @@ class Pairs(list[Any]):
     __slots__ = ()
     __resp_pairs__: ClassVar[bool] = True
 
-    def __init__(self, pairs: Iterable[tuple[object, object]] = ()) -> None:
-        super().__init__(chain.from_iterable(pairs))
-
-    @classmethod
-    def of_flat(cls, parts: list[Any]) -> Pairs:
-        """Build one from a list that is already flat."""
-        made = cls()
-        made += parts
-        return made
-
 
 class FlatMap(list[Any]):
     """A flat list k1, v1, k2, v2 ... in RESP2, and a map in RESP3.

@@ -174,13 +174,6 @@ class RedisSet(MutableSet[Any]):
         """Whether every element of `other` is a member."""
         return all(member in self for member in other)
 
-    def add_all(self, members: list[Any]) -> None:
-        """Add members from a list that has no duplicates."""
-        places, items = self.places, self.items
-        new = [member for member in members if member not in places]
-        places.update(zip(new, range(len(items), len(items) + len(new)), strict=True))
-        items += new
-
     def copy(self) -> RedisSet:
         """A copy with the same order."""
         twin = RedisSet()

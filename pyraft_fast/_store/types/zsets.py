@@ -14,7 +14,7 @@ class SortedSet:
 
     __slots__ = ("entries", "scores")
 
-    def __init__(self, items: Iterable[tuple[str, float]] = ()) -> None:
+    def __init__(self, items: Iterable[tuple[str, float]] | dict[str, float] = ()) -> None:
         self.scores: dict[str, float] = dict(items)
         self.entries = Ranks(self.scores.items())
 

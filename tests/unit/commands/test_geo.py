@@ -5,37 +5,32 @@ import random
 
 import pytest
 
-from pyraft_fast._commands.data import geo, geo_nearest, trigonometry
+from pyraft_fast._commands.data import geo
+from pyraft_fast._commands.data.geo_nearest import nearest
 from pyraft_fast._commands.spec import declared
+from pyraft_fast._native._geo import Area, encode
 from pyraft_fast.errors import CommandError
 from tests.support.samples import sample
-from tests.support.spies import spy
 from tests.unit.commands.fake_node import FakeNode
 
 
-@pytest.mark.parametrize(("name", "most"), [("sin", 9.0), ("cos", 9.0), ("asin", 1.0)])
-def test_sines_are_right(name: str, most: float) -> None:
-    """The oracle is the `math` module, up to rounding errors."""
+def test_our_own_sines_give_the_distances_of_the_math_library() -> None:
     rng = random.Random(4)
-    angles = [rng.uniform(-most, most) * 10 ** rng.randint(-5, 0) for _ in range(5000)]
-    for angle in [*angles, 0.0, 0.5, -0.5, 1.0, -1.0]:
-        right = getattr(math, name)(angle)
-        assert getattr(trigonometry, name)(angle) == pytest.approx(right, rel=1e-15, abs=1e-15)
+    for _ in range(5000):
+        reach = 10 ** rng.randint(-5, 0)
+        center, place = [
+            (rng.uniform(-180, 180) * reach, rng.uniform(-85, 85) * reach) for _ in "ab"
+        ]
+        flat = ["place", encode(*place)]
+        ours, hosts = (Area(*center, 1e9, 1e9, False, own).hits(flat, 1.0) for own in (True, False))
+        assert ours[0][0] == pytest.approx(hosts[0][0], rel=1e-12)
 
 
-def test_stored_distances_do_not_depend_on_the_math_library(
-    node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_stored_distances_are_the_same_on_every_host(node: FakeNode) -> None:
     node.run(
         "geoadd", "k", "13.361389", "38.115556", "Palermo", "15.087269", "37.502669", "Catania"
     )
     circle = ["15", "37", "200", "km"]
-
-    def refuse(angle: float) -> float:
-        raise AssertionError(f"asked for the sine of {angle}")
-
-    for name in ("sin", "cos", "asin"):
-        monkeypatch.setattr(math, name, refuse)
     assert node.run("georadius", "k", *circle, "STOREDIST", "out") == 2
     assert node.run("zrange", "out", "0", "-1", "WITHSCORES") == [
         "Catania",
@@ -43,8 +38,6 @@ def test_stored_distances_do_not_depend_on_the_math_library(
         "Palermo",
         190.44242984775784,
     ]
-    with pytest.raises(AssertionError):
-        node.run("georadius", "k", *circle)
 
 
 def test_odd_scores_and_sizes_are_places_and_areas_like_others(node: FakeNode) -> None:
@@ -57,6 +50,7 @@ def test_odd_scores_and_sizes_are_places_and_areas_like_others(node: FakeNode) -
             assert node.run("geosearchstore", "o", "k", "FROMLONLAT", "0", "0", *area) == len(found)
 
 
+@pytest.mark.from_source
 def test_more_places_than_can_be_looked_at_are_refused(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,17 +96,23 @@ def test_the_nearest_places_are_the_first_of_all(node: FakeNode, center, degrees
         for shape in (["BYRADIUS", km, "km"], ["BYBOX", km, str(degrees * 30), "km"]):
             search = ["geosearch", "k", *start, *shape, "WITHDIST", "ASC"]
             everything = node.run(*search)
-            for count in (1, 7, 30):
+            for count in (1, 3, 7, 30):
                 assert node.run(*search, "COUNT", str(count)) == everything[:count]
 
 
-def test_the_nearest_places_are_found_without_looking_at_all(
-    node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_nearest_place_may_lie_on_the_edge_of_the_map(node: FakeNode) -> None:
+    """At longitude 180, scores are so large that a float cannot tell them from their neighbors."""
+    rng = random.Random(1)
+    for name in range(600):
+        longitude = min(180, 180 + rng.uniform(-1, 1))
+        node.run("geoadd", "k", str(longitude), str(rng.uniform(-21, -19)), str(name))
+    for latitude in ("-20.5", "-20", "-19.845"):
+        search = ["geosearch", "k", "FROMLONLAT", "180", latitude, "BYRADIUS", "150", "km", "ASC"]
+        assert node.run(*search, "COUNT", "2") == node.run(*search)[:2]
+
+
+def test_the_nearest_places_are_found_without_looking_at_all(node: FakeNode) -> None:
     scatter(node, random.Random(1), (13.4, 52.5), 0.1, 5000)
-    decoded, decode = [], geo.decode
-    for module in (geo, geo_nearest):
-        monkeypatch.setattr(module, "decode", spy(decode, decoded))
-    circle = ["FROMLONLAT", "13.4", "52.5", "BYRADIUS", "10", "km"]
-    assert len(node.run("geosearch", "k", *circle, "COUNT", "10")) == 10
-    assert len(decoded) < 500
+    area = Area(13.4, 52.5, 10_000, 10_000, False, False)
+    candidates = nearest(node.store.find("k").entries, area.squares(), area, 10)[::2]
+    assert 10 <= len(candidates) < 500

@@ -18,6 +18,7 @@ def test_elements_that_were_counted_need_no_log(node: FakeNode) -> None:
     assert node.run("pfcount", "k") == 2
 
 
+@pytest.mark.from_source
 def test_elements_that_would_take_long_are_refused(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,6 +14,7 @@ def test_scores_are_pairs_in_resp3(node: FakeNode) -> None:
         assert isinstance(node.run(command, "1", "z", "WITHSCORES"), Pairs)
 
 
+@pytest.mark.from_source
 def test_a_large_set_is_not_added_up_again_and_again(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
