@@ -55,6 +55,18 @@ def test_suites_give_all_their_figures_and_leave_nothing_behind(
     assert sorted(os.listdir(tmp_path)) == ["h", "j"]
 
 
+def test_the_sweep_compares_the_chosen_commands_at_both_sizes(tmp_path: Path) -> None:
+    flags = ["--only", "sweep", "--commands", "smove,restore-asking,tls", "--json", "j"]
+    with bench(tmp_path, *flags) as process:
+        errors = process.communicate(timeout=120)[1]
+    assert process.returncode == 0, errors
+    whole = json.loads((tmp_path / "j").read_text())
+    servers = Counter(figure["row"] for figure in whole["figures"])
+    assert servers["SMOVE K O a (set, small)"] == servers["SMOVE K O a (set, large)"] == 2
+    assert servers["TLS /K (tree, large)"] == 1, "only a node has trees"
+    assert whole["notes"][0].startswith("sweep: the geometric mean of 6 ratios is ")
+
+
 def test_waitaof_is_measured_for_writes_or_a_note_asks_for_a_newer_server(tmp_path: Path) -> None:
     with bench(tmp_path, "--only", "peers", "--peers", "redis-waitaof", "--json", "j") as process:
         errors = process.communicate(timeout=120)[1]

@@ -52,10 +52,15 @@ class Client:
             return line + b"".join(self.reply() for _ in range(int(line[1:])))
         return line
 
+    def ask_all(self, commands: Commands) -> list[bytes]:
+        """Run commands as one pipeline, and return their replies."""
+        self.socket.sendall(b"".join(encode(*words) for words in commands))
+        return [self.reply() for _ in commands]
+
     def ask(self, *words: str) -> str:
         """Run a command whose reply is a single value, and return that as text."""
         self.send(*words)
-        head, _, body = self.reply().decode(errors="replace").partition("\r\n")
+        head, _, body = self.reply().decode(errors="surrogateescape").partition("\r\n")
         return body[:-2] if head.startswith("$") else head[1:]
 
     def info(self) -> dict[str, str]:

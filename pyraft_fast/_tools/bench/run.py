@@ -135,13 +135,22 @@ def _parser() -> argparse.ArgumentParser:
         "bench",
         "Compare pyraft-fast with Valkey or Redis, and with other installed servers.\n"
         "Keep the host otherwise idle, and compare only figures from the same run.",
-        textwrap.fill(f"suites: {', '.join(SUITES)}", 78),
+        textwrap.fill(f"suites: {', '.join(SUITES)}", 78)
+        + "\n\nsweep measures the CPU time of every data command, on values of 8 elements and\n"
+        "on one of --keys elements. In its rows, K and O are such keys, D gets a result,\n"
+        "M is a member, N is its number, X Y is its place, U is new, and P is a DUMP.",
     )
     length = parser.add_mutually_exclusive_group().add_argument
     length("--quick", action="store_true", help="a minute or two (default: about half an hour)")
     length("--full", action="store_true", help="about two hours")
     add, count = parser.add_argument, _above_zero(int)
     add("--only", metavar="NAMES", type=_names([*SUITES]), help="run only these suites")
+    add(
+        "--commands",
+        metavar="NAMES",
+        type=lambda text: text.upper().split(","),
+        help="in sweep, run only the rows with these commands",
+    )
     add(
         "--peers",
         metavar="NAMES",

@@ -36,6 +36,7 @@ class Options:
     rounds: int = 3
     keys: int = 100_000
     many_keys: int = 1_000_000
+    commands: Sequence[str] = ()  # if any, `sweep` runs only the rows that have one of them
     peers: Collection[str] = tuple(name for name in PEERS if name != "redis")
     peer_python: str = ""
     before: Path | None = None  # a folder with another build of the package

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from pyraft_fast._tools.bench import churn, experiments, snapshot_memory, workloads
+from pyraft_fast._tools.bench import churn, experiments, snapshot_memory, sweep, workloads
 from pyraft_fast._tools.bench.generator import Run, time_calls
 from pyraft_fast._tools.bench.processes import CpuMeter
 from pyraft_fast._tools.bench.protocols import LOOPBACK, NUMBER, TIMEOUT_SECONDS
@@ -224,6 +224,7 @@ SUITES: Final[dict[str, Callable[[Session], None]]] = {
     "value": _value,
     "keys": _keys,
     "commands": _commands,
+    "sweep": sweep.suite,
     "custom": _custom,
     "follower": _follower,
     "reads": _reads,

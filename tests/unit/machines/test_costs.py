@@ -3,7 +3,6 @@
 We count the lines of Python that run, and the values that compiled code compares.
 """
 
-import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ import pytest
 
 from pyraft_fast import Index, Machine, Table, Timers, read, write
 from tests.support.samples import sample
+from tests.support.work import lines_run
 from tests.unit.machines.bench import Bench, Flight
 
 SMALL = 30
@@ -136,23 +136,6 @@ def filled(size: int, has_expiry: bool) -> Bench:
     bench(lambda m: (look(m, 0), m.prices.get(Decimal("0.5"))))  # builds the indexes
     bench.store.begin_read(2000)
     return bench
-
-
-def lines_run(function: Callable[[], object]) -> int:
-    count = 0
-
-    def trace(frame: Any, event: str, argument: Any) -> Any:
-        nonlocal count
-        count += 1
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        function()
-    finally:
-        sys.settrace(before)
-    return count
 
 
 def check_growth(work: Callable[[int], tuple[int, ...]]) -> None:
