@@ -335,9 +335,6 @@ cdef class PackedSet(PackedView):
         """All members, in order."""
         return self.listed(0, self.count, False, False)
 
-    def has(self, member, /):
-        return self.find(member) is not NULL
-
     def insert(self, str member not None, /):
         if self.find(member) is not NULL:
             return False

@@ -39,9 +39,6 @@ class ExpiringHash(dict[Any, Any]):
     def deadline(self, field: Hashable) -> int | None:
         return self.field_deadlines.peek(field)
 
-    def set_deadline(self, field: Hashable, deadline: int) -> None:
-        self.field_deadlines.set(field, deadline)
-
     def persist(self, fields: Iterable[Hashable]) -> None:
         """Remove the deadlines of these fields."""
         for field in fields:

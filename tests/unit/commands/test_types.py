@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._store.rng import SeededRandom
-from pyraft_fast._store.types import Pairs, RedisList, RedisSet, SetReply, SortedSet
+from pyraft_fast._store.types import RedisList, RedisSet, SetReply, SortedSet
 
 items = st.lists(st.integers(0, 5), max_size=12)
 indexes = st.integers(-14, 14)
@@ -262,7 +262,6 @@ def test_sorted_set_orders_by_score_then_bytes(todo: list[tuple[str, float | Non
 
 
 def test_replies_keep_their_shape() -> None:
-    assert Pairs([("a", 1.0), ("b", 2.0)]) == ["a", 1.0, "b", 2.0]
     assert list(SetReply(["b", "a"])) == ["b", "a"]
     assert {"a", "b"} == SetReply(["b", "a"])
 

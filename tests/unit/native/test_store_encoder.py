@@ -89,7 +89,7 @@ def expiring_hash_of(fields: dict[Any, Any]) -> ExpiringHash:
     value = ExpiringHash(fields)
     for at, field in enumerate(fields):
         if at % 3:
-            value.set_deadline(field, (10**12 + at) * (-1) ** at)
+            value.field_deadlines.set(field, (10**12 + at) * (-1) ** at)
     return value
 
 

@@ -127,7 +127,7 @@ Point = namedtuple("Point", "x y")
 INNER = [1]
 VALUES: tuple[Any, ...] = (
     [INNER], (INNER, 2), {"a": INNER}, Point(INNER, 2), Map(a=INNER), TreeNode(a=INNER),
-    RedisList([INNER]), Pairs([("a", INNER)]), OrderedDict(a=INNER),
+    RedisList([INNER]), Pairs(["a", INNER]), OrderedDict(a=INNER),
     defaultdict(list, {"a": INNER}), [[[INNER]]], {"a": {"b": (INNER,)}},
 )  # fmt: skip
 
