@@ -82,6 +82,7 @@ class Values:
 
 
 def suite(session: Session) -> None:
+    """Measure all rows at both sizes, and note the mean ratio and the worst ones."""
     keys = session.options.keys
     with session.running(session.servers(["redis-always", "ours-1"])) as servers:
         try:

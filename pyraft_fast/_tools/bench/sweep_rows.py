@@ -53,10 +53,12 @@ def request(row: str, suffix: str, size: int, serial: int) -> list[list[str]]:
 
 
 def command_names(row: str) -> list[str]:
+    """Return the names of a row's commands, in upper case."""
     return [command.split()[0] for command in row.split(";") if command]
 
 
 def may_block(row: str) -> bool:
+    """Whether a row has a blocking pop or move."""
     return any(name.startswith(("BL", "BR", "BZ")) for name in command_names(row))
 
 
