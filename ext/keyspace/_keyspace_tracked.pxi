@@ -88,7 +88,9 @@ cdef inline int lend_part(Log log, object place, object part, bint is_handed_out
     """
     if is_scalar(<PyObject*> part) or log is None or not is_unlisted(log, place, part):
         return 0
-    if is_handed_out and log.journal.open_loan(log, place, part):
+    # A digest has a key as the handler first spells it, so 1 must be listed before True can be.
+    has_one_spelling = type(place) is str or type(log) is ListLog
+    if is_handed_out and has_one_spelling and log.journal.open_loan(log, place, part):
         return 0
     return lend_for_good(log, place, part)
 

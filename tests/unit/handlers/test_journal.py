@@ -16,6 +16,7 @@ from tests.unit.handlers.running import read as read_handler
 
 SIZES = [3, 2000]
 FAIL = "; 1 / 0"
+BY_NAME = "data['ids'] = data['users']; data['users'] = {str(n): x for n, x in data['ids'].items()}"
 
 
 @pytest.fixture
@@ -158,6 +159,7 @@ def test_a_part_that_a_command_has_put_into_another_container_is_restored(node, 
 def test_a_loop_keeps_no_copy_of_each_record(node, run):
     count = 20_000
     fill(node, count)
+    node.write(BY_NAME)
     tracemalloc.start()
     try:
         run(node, lambda node, words: sum(len(user) for user in node.data["users"].values()))
@@ -217,22 +219,24 @@ def test_the_outcome_shows_every_change_and_no_read(count):
 @pytest.mark.parametrize(
     "statements",
     [
-        "[n % 7 or user['cart'].append(n) for n, user in users.items()]",
+        "[int(n) % 7 or user['cart'].append(n) for n, user in users.items()]",
         "[user.update(old=True) for user in [users[n] for n in users][::3]]",
         "[cart.clear() for cart in [user['cart'] for user in users.values()][::3]]",
-        "[n % 7 or users.update({n: users[n + 1]}) for n in range(90) if users[n]]",
-        "[users.pop(n)['cart'].clear() for n in range(90) if users[n] and n % 3]",
+        "[int(n) % 7 or users.update({n: users['1']}) for n in users if users[n]]",
+        "[users.pop(n)['cart'].clear() for n in [*users] if users[n] and int(n) % 3]",
+        "ids = data['ids']; any(map(callable, ids.values())); ids.pop(True)",
         "[job[0] % 7 or job.append(1) for job in jobs]",
         "[jobs[n][0] % 7 or jobs.insert(0, jobs[n]) for n in range(90)]",
         "[jobs[-n].append(n) for n in range(70) if jobs[n][0] % 7 == 0 and jobs.pop(0)]",
         "[job.clear() for job in jobs.copy()]; [user.clear() for user in users.copy().values()]",
-        "node.call('tset', 'tree/a', 'b', 1); users[1].clear()",
+        "node.call('tset', 'tree/a', 'b', 1); users['1'].clear()",
     ],
 )
 def test_a_loop_does_the_same_however_many_records_keep_their_logs(statements):
     def result(open_loans_max):
         node = Node()
         fill(node, 100)
+        node.write(BY_NAME)
         node.run("tmk", "tree")
         node.run("tmk", "tree/a")
         loops = "users, jobs = data['users'], data['jobs']; any(map(callable, users.values())); "
