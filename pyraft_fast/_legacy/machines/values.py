@@ -40,7 +40,7 @@ class Level4ValueType(Level9ValueType):
             setattr(self, name, getattr(exact, name))
         traits, self._decode, self.is_fixed = exact.traits, decoder_of(exact), exact.is_frozen
         self.escapes_null = self.has_enums = self.has_iterables = self.has_open_models = False
-        self.has_records = self.has_fallbacks = False
+        self.has_records = self.has_fallbacks = self.hides_changes = False
         self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.codecs))
         self._has_hooks = any(record.post_init for record in traits.records)
 

@@ -574,6 +574,12 @@ class Proposer:
         self.why_held = why_held
 
     def set_out_of_memory(self, is_out_of_memory: bool) -> None:
+        """Once there is room, a script must not join a batch which says that memory is full."""
+        if self.is_out_of_memory and not is_out_of_memory:
+            if self._marked_serial == self.serial:
+                self._close()
+                self._send_unsent()
+            self.stop_growing()
         self.is_out_of_memory = is_out_of_memory
 
     def set_serving(self, serving: bool) -> None:
