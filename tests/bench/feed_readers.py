@@ -1,4 +1,4 @@
-"""What readers of different selections cost a node: python -m tests.bench.feed_readers [ITEMS]."""
+"""The cost of readers of different selections: python -m tests.bench.feed_readers [ITEMS]."""
 
 import asyncio
 import resource

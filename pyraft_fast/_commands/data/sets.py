@@ -60,7 +60,7 @@ def _members(value: RedisSet | PackedSet | None) -> list[Any]:
 
 
 def _lookup(value: RedisSet | PackedSet | None) -> Any:
-    """What answers `in` for a set without the interpreter."""
+    """Return an object that answers `in` for a set without the interpreter."""
     return () if value is None else value if type(value) is PackedSet else value.places
 
 

@@ -89,7 +89,9 @@ class Arguments:
         # These two system commands change the catalog, and may carry the new entry as JSON in their
         # fifth word. Searching the bytes first saves decoding most of the log.
         for record in self._past.entries(0):
-            for name in (MIGRATE, COMPUTED_STEP) if b'"secret' in record else ():
+            if b'"secret' not in record:
+                continue
+            for name in (MIGRATE, COMPUTED_STEP):
                 steps = system_commands(record, name)
                 entries += [(words[1], word) for words in steps for word in words[4:5]]
 

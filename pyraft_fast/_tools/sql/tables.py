@@ -4,7 +4,7 @@
     stock: dict[str, int]       the table `stock`, with `key` and `value`
     last_id: int                a column of `shop_fields`, which has one row
 
-Names are the user's. Where two would be the same to SQLite, the later one gets an underscore.
+Names are the user's. If two would be the same to SQLite, the later one gets an underscore.
 """
 
 import base64
@@ -206,9 +206,12 @@ class DictRows:
         """Describe the table. The program's names come first to `distinct`, so they stay."""
         own = [Column(name, _kind_of(readers)) for name, readers in self._fields.items()]
         ours = [Column("key", _kind_of([self._keys]))]
-        ours += [Column("type", Kind.TEXT)] * self._has_tags
-        ours += [Column("extras", Kind.JSON)] * self._has_extras
-        ours += [Column("value", _kind_of([self._items]))] * (not self._records)
+        if self._has_tags:
+            ours.append(Column("type", Kind.TEXT))
+        if self._has_extras:
+            ours.append(Column("extras", Kind.JSON))
+        if not self._records:
+            ours.append(Column("value", _kind_of([self._items])))
         names = distinct(column.name for column in (*own, *ours))
         columns = [*map(Column, names, (column.kind for column in (*own, *ours)))]
 

@@ -93,7 +93,7 @@ class FeedReader(Protocol):
 
 
 CHANGE_BYTES: Final = 256  # a change's size besides its value; only backlogs count it
-# What a change takes in each selection. An item with a long indexed list is in many.
+# A change takes this much in each selection. An item with a long indexed list is in many.
 SELECTION_BYTES: Final = 512
 
 
