@@ -39,8 +39,8 @@ as base64. A SecretStr is masked, but not a password in a plain str.
 Decimals and large integers compare exactly, and sum() is exact. Arithmetic that could round them is
 refused: use decimal_add, decimal_sub, decimal_mul and decimal_sum, which return exact text, or
 accept floats with CAST(price AS REAL). A column is such text too if its decimals add up to more
-than 15 digits, or its integers exceed 64 bits, and so are all decimals in --output. In JSON, this
-holds for the fields of records.
+than 15 digits, or its integers exceed 64 bits, and so are all decimals in --output. In JSON,
+the operator -> gives such text. An integer result past 64 bits is refused.
 
 In CSV, text that a spreadsheet would run as a formula gets an apostrophe in front.
 

@@ -3,18 +3,17 @@
 import re
 import sqlite3
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from decimal import Decimal
-from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._output.progress import ProgressLine
-from pyraft_fast._store.words import raw
-from pyraft_fast._tools.sql.exactness import Exact, made_exact, names_in
-from pyraft_fast._tools.sql.numbers import COLLATION, ExactFunctions, FloatBudget, as_number
-from pyraft_fast._tools.sql.readers import to_json
+from pyraft_fast._tools.sql.cells import Cells, TooWide
+from pyraft_fast._tools.sql.exactness import Statement
+from pyraft_fast._tools.sql.nested import NestedNumbers
+from pyraft_fast._tools.sql.numbers import COLLATION, Exact, ExactFunctions
 from pyraft_fast._tools.sql.tables import Column, Kind, Table
+from pyraft_fast._tools.sql.terms import names_in
 from pyraft_fast.errors import RaftException, printable
 
 SQL_TYPES: Final = {
@@ -27,20 +26,18 @@ SQL_TYPES: Final = {
     Kind.MIXED: "",
 }
 WIDE: Final = f"TEXT COLLATE {COLLATION}"
-PLAIN: Final = frozenset({int, bool, float, str, bytes, type(None)})
 CHANGES: Final = (sqlite3.SQLITE_INSERT, sqlite3.SQLITE_UPDATE, sqlite3.SQLITE_DELETE)
 PROGRESS_STEPS: Final = 100_000  # of SQLite's, between two chances to notice Ctrl-C
 FRAMES_PER_LEVEL: Final = 5  # that readers need at most for each level of a nested value
-LARGE: Final = 10**15  # from which on arithmetic may well overflow into floats
 CREATED: Final = re.compile(r"(?is).*?create\b.*?(?:view|table)(?: if not exists)?\W+(\w+)")
 READ_ONLY: Final = "this is a copy, so the change would be lost: use `pyraft-fast repair`"
 
 
-class TooWide(Exception):
-    """A column has a number that SQLite's own cannot hold exactly."""
+class Numbers(NamedTuple):
+    """The exact numbers of a table or view."""
 
-    def __init__(self, column: Column) -> None:
-        self.column = column
+    columns: dict[str, Exact]
+    nested: list[NestedNumbers]
 
 
 def quoted(name: str) -> str:
@@ -75,7 +72,7 @@ class Database:
         self._connection, self._progress, self._is_export = connection, progress, is_export
         self.tables = tables
         self._unfilled = {table.name.lower(): table for table in tables}
-        self._exact: dict[str, dict[str, Exact]] = {}  # the columns of each table and view
+        self._numbers: dict[str, Numbers] = {}  # by the name of a table or view
         self._functions = ExactFunctions(connection)
         # Otherwise a misspelled column in double quotes would be taken for a string.
         connection.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DML, False)
@@ -108,13 +105,15 @@ class Database:
 
     def _made_exact(self, statement: str) -> str:
         words = names_in(statement)
-        columns = (pair for name in words for pair in self._exact.get(name, {}).items())
-        names = dict(sorted(columns, key=itemgetter(1)))
-        exact = made_exact(statement, names)
-        if {"create", "table", "select"} <= words and Exact.TEXT in names.values():
+        sources = [self._numbers[name] for name in words & self._numbers.keys()]
+        names = _merged(source.columns for source in sources)
+        nested = [numbers for source in sources for numbers in source.nested]
+        exact = Statement(statement, names, nested).made_exact()
+        has_text = any(one >= Exact.TEXT for one in names.values())
+        if {"create", "table", "select"} <= words and has_text:
             raise RaftException("a new table would sort long numbers as text: use CREATE VIEW")
         if created := CREATED.match(statement):
-            self._exact.setdefault(created[1].lower(), {}).update(names)
+            self._numbers[created[1].lower()] = Numbers(names, nested)
         return exact
 
     def _authorize(
@@ -173,66 +172,23 @@ class Database:
     def _insert(self, table: Table, wide: set[Column]) -> None:
         places = ", ".join("?" * len(table.columns))
         insert = f"INSERT INTO main.{quoted(table.name)} VALUES ({places})"
-        budgets = {column: FloatBudget() for column in table.columns}
-        exact = self._exact[table.name.lower()] = {one.name.lower(): Exact.TEXT for one in wide}
+        columns = [Cells(column, column in wide, self._is_export) for column in table.columns]
         done = 0
         for batch in table.batches():
-            cells = [
-                _wide_cells(values) if column in wide else _cells(column, values, budgets[column])
-                for column, values in zip(table.columns, batch, strict=True)
-            ]
-            for column, values in zip(table.columns, batch, strict=True):
-                if column.kind is Kind.DECIMAL or _has_large(column, values):
-                    exact.setdefault(column.name.lower(), Exact.NUMBER)
+            cells = map(Cells.made_of, columns, batch)
             self._connection.executemany(insert, zip(*cells, strict=True))
             done += len(batch[0])
             self._progress.show(f"{table.name}: {done:,} rows", done, table.row_count)
-        for name, budget in sorted(table.decimals, key=lambda pair: not pair[1].is_kept):
-            exact[f".{name.lower()}"] = Exact.NUMBER if budget.is_kept else Exact.TEXT
+        self._numbers[table.name.lower()] = Numbers(
+            {one.name: one.exact for one in columns}, [one.nested for one in columns if one.nested]
+        )
 
 
-def _has_large(column: Column, values: list[Any]) -> bool:
-    is_integer = column.kind is Kind.INTEGER
-    return is_integer and any(type(one) is int and not -LARGE < one < LARGE for one in values)
-
-
-def _wide_cells(values: list[Any]) -> list[Any]:
-    return [str(value) if type(value) in (Decimal, int) else _cell(value) for value in values]
-
-
-def _cells(column: Column, values: list[Any], budget: FloatBudget) -> list[Any]:
-    """Return values that SQLite can store. Raises TooWide."""
-    if column.kind is Kind.DECIMAL:
-        if not budget.takes(values):
-            raise TooWide(column)
-        return [None if value is None else float(value) for value in values]
-
-    # Most columns need no work, which these tests show without a loop in Python.
-    classes = {*map(type, values)} - {type(None)}
-    if classes == {int}:
-        ends = min(filter(None, values), default=0), max(filter(None, values), default=0)
-        if None not in map(as_number, ends):
-            return values
-    elif classes <= {bool, float, bytes} or (classes == {str} and _is_unicode(values)):
-        return values
-    if column.kind is Kind.INTEGER and any(
-        type(one) is int and as_number(one) is None for one in values
-    ):
-        raise TooWide(column)
-    return [*map(_cell, values)]
-
-
-def _is_unicode(texts: list[str | None]) -> bool:
-    try:
-        "".join(filter(None, texts)).encode()
-    except UnicodeEncodeError:
-        return False
-    return True
-
-
-def _cell(value: Any) -> Any:
-    if type(value) is str:  # a Redis client may have sent any bytes for it
-        return value if _is_unicode([value]) else raw(value)
-    if type(value) is int or type(value) is Decimal:
-        return str(value) if (number := as_number(value)) is None else number
-    return value if type(value) in PLAIN else to_json(value).decode()
+def _merged(tables: Iterable[dict[str, Exact]]) -> dict[str, Exact]:
+    """A statement's names are not resolved, so a name stands for all columns that have it."""
+    merged: dict[str, Exact] = {}
+    for columns in tables:
+        for name, exact in columns.items():
+            both = {exact, merged.get(name, exact)}
+            merged[name] = Exact.EITHER if both == {Exact.NUMBER, Exact.TEXT} else max(both)
+    return merged

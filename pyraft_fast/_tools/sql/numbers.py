@@ -8,9 +8,11 @@ The collation and the functions `decimal_...` have the names that they have in t
 """
 
 import decimal
+import operator
 import sqlite3
 from collections.abc import Callable, Iterable
 from decimal import Decimal
+from enum import IntEnum
 from functools import partial
 from typing import Any, Final
 
@@ -20,7 +22,20 @@ DIGITS_MAX: Final = 1000  # of a result; that is enough for the sum of any float
 EXACT: Final = decimal.Context(DIGITS_MAX, traps=[decimal.Inexact, decimal.InvalidOperation])
 HALF_UP: Final = decimal.Context(DIGITS_MAX, decimal.ROUND_HALF_UP)
 ACCEPT_FLOATS: Final = "accept floats with CAST(... AS REAL)"
+ADVICE: Final = f"use decimal_add, decimal_sub or decimal_mul, or {ACCEPT_FLOATS}"
+OPERATORS: Final = {"+": "checked_add", "-": "checked_sub", "*": "checked_mul"}
+FLOAT_INTEGERS: Final = range(-(2**53), 2**53 + 1)
 FLOATS: Final = decimal.Context(15, Emin=-300, Emax=300, traps=[decimal.Rounded, decimal.Subnormal])
+
+
+class Exact(IntEnum):
+    """How a value holds a decimal or a large integer."""
+
+    NO = 0
+    INTEGER = 1  # one of SQLite's, which a float would round
+    NUMBER = 2  # a float that stands for a decimal
+    TEXT = 3
+    EITHER = 4  # of a name: it is text in one table, and a float in another
 
 
 class FloatBudget:
@@ -41,6 +56,21 @@ class FloatBudget:
         except ArithmeticError, TypeError:
             self._total = Decimal("NaN")
         return self.is_kept
+
+
+def exactness_of(values: list[Any], budget: Callable[[], FloatBudget]) -> Exact:
+    """How SQLite must hold the numbers among some values. Only decimals call for the `budget`."""
+    classes = {*map(type, values)}
+    if Decimal in classes:
+        numbers = [one for one in values if type(one) in (Decimal, int)]
+        return Exact.NUMBER if budget().takes(numbers) else Exact.TEXT
+    if int not in classes:
+        return Exact.NO
+    integers = values if len(classes) == 1 else [one for one in values if type(one) is int]
+    low, high = min(integers), max(integers)
+    if low in FLOAT_INTEGERS and high in FLOAT_INTEGERS:
+        return Exact.NO
+    return Exact.INTEGER if low in INTEGERS and high in INTEGERS else Exact.TEXT
 
 
 def as_number(exact: Decimal | int) -> int | float | None:
@@ -89,6 +119,20 @@ class ExactFunctions:
         for name, operation in operations.items():
             function = partial(self._apply, operation)
             connection.create_function(f"decimal_{name}", 2, function, deterministic=True)
+        for sign, plain in ("+", operator.add), ("-", operator.sub), ("*", operator.mul):
+            checked = partial(self._check, sign, plain)
+            connection.create_function(OPERATORS[sign], 2, checked, deterministic=True)
+
+    def _check(
+        self, sign: str, operation: Callable[[Any, Any], Any], first: Any, second: Any
+    ) -> Any:
+        if first is None or second is None:
+            return None
+        result = operation(first, second)
+        if type(result) is int and result not in INTEGERS:
+            problem = f"{first} {sign} {second} would be rounded: {ADVICE}"
+            raise self.failure(ArithmeticError(problem))
+        return result
 
     def _apply(self, operation: Callable[[Decimal, Decimal], Decimal], *values: Any) -> str | None:
         try:

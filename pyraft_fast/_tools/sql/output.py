@@ -10,8 +10,8 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Any, Final, TextIO
 
-from pyraft_fast._tools.sql.exactness import as_written
 from pyraft_fast._tools.sql.tables import distinct
+from pyraft_fast._tools.sql.terms import as_written
 from pyraft_fast.errors import printable
 from pyraft_fast.machines._values.plain import to_json
 

@@ -19,7 +19,6 @@ import msgspec
 
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast._tools.data.stored_machines import in_order
-from pyraft_fast._tools.sql.numbers import FloatBudget
 from pyraft_fast.machines._values.codecs import GIVEN, TAG
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.rare_codecs import MAXLEN
@@ -83,11 +82,6 @@ class Record:
                 Field(names.get(stored, stored), stored, reader, first and decode(first))
             )
         self._stored_names = types.keys()
-        self._decimals = {
-            one.name: context.decimals.setdefault(one.name, FloatBudget())
-            for one in self.fields
-            if "Decimal" in one.reader.scalars
-        }
 
     @property
     def is_open(self) -> bool:
@@ -123,8 +117,6 @@ class Record:
         """Return each row as a dict."""
         records = [{} if tag is None else {TAG: tag} for _ in rows]
         for name, column in self.columns(rows, tag is not None).items():
-            if name in self._decimals:
-                self._decimals[name].takes(value for value in column if type(value) is Decimal)
             for record, value in zip(records, column, strict=True):
                 record[name] = value
         return [*map(dict.__or__, records, self.extras(rows))] if self.is_open else records
@@ -137,7 +129,6 @@ class Context:
         self.facts = facts
         self.references = References(described)
         self.records: dict[int, Record] = {}  # by the id of their parts
-        self.decimals: dict[str, FloatBudget] = {}  # by the name of a record's field
 
     def read_untyped(self, values: list[Any]) -> list[Any]:
         """Read containers whose type we cannot see, as when a newer release has stored them."""
@@ -204,11 +195,6 @@ class Reader:
         context = self._context
         found = [(context.references.follow(parts), tag) for parts, tag in self._records]
         return [(context.records[id(parts)], tag) for parts, tag in found if parts is not None]
-
-    @property
-    def decimals(self) -> dict[str, FloatBudget]:
-        """The decimal fields of all records in the whole type, with what was read of each."""
-        return self._context.decimals
 
     @property
     def is_scalar(self) -> bool:

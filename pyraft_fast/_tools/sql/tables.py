@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast._tools.data.stored_machines import StoredMachine
-from pyraft_fast._tools.sql.numbers import FloatBudget
 from pyraft_fast._tools.sql.readers import Context, Facts, Reader, Record
 from pyraft_fast.errors import RaftException, printable
 from pyraft_fast.machines._values.codecs import TAG, unescape_null
@@ -67,7 +66,6 @@ class Table(NamedTuple):
     columns: list[Column]
     batches: Callable[[], Iterator[list[list[Any]]]]
     row_count: int
-    decimals: list[tuple[str, FloatBudget]]  # the fields of records inside its JSON
 
 
 def tables_of(machines: Iterable[StoredMachine], shows_secrets: bool) -> list[Table]:
@@ -177,8 +175,7 @@ def _single_values(machine: StoredMachine, fields: list[str], shows_secrets: boo
             for field, reader in readers.items()
         ]
 
-    decimals = [pair for reader in readers.values() for pair in reader.decimals.items()]
-    return Table(f"{machine.name}_fields", columns, batches, 1, decimals)
+    return Table(f"{machine.name}_fields", columns, batches, 1)
 
 
 class DictRows:
@@ -218,8 +215,7 @@ class DictRows:
         machine, field = self._machine, self._field
         name = machine.display.attributes.get(field, field)
         ordered = columns[len(own) :] + columns[: len(own)]
-        decimals = [*self._keys.decimals.items(), *self._items.decimals.items()]
-        return Table(name, ordered, self._batches, machine.count_of(field), decimals)
+        return Table(name, ordered, self._batches, machine.count_of(field))
 
     def _batches(self) -> Iterator[list[list[Any]]]:
         items = self._machine.items_of(self._field)

@@ -14,7 +14,7 @@ from pyraft_fast._tools.sql import command
 from pyraft_fast._tools.sql.database import Database
 from pyraft_fast._tools.sql.tables import tables_of
 from pyraft_fast.testing import Cluster
-from tests.unit.machines.bench import Bench
+from tests.unit.machines.bench import Bench, machine
 
 
 class Terminal(io.StringIO):
@@ -69,3 +69,10 @@ def repair(
     args = repair_tool.parser().parse_args([*words, *["--yes"] * (terminal is None)])
     out = io.StringIO()
     return repair_tool.carry_out(cluster.send, args, source, out, terminal), out.getvalue()
+
+
+def holding(kind: Any, items: dict[Any, Any], **options: Any) -> Bench:
+    """A machine whose dict `t` has these items."""
+    bench = Bench(machine({"t": kind}), **options).migrate()
+    bench(lambda m: m.t.update(items))
+    return bench

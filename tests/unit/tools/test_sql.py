@@ -26,17 +26,10 @@ from pyraft_fast._output.redaction import MASK
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.tools.copies import Terminal, ask, backup, objects, printed, rows
+from tests.unit.tools.copies import Terminal, ask, backup, holding, objects, printed, rows
 
 NOON = datetime(2026, 7, 1, 12, tzinfo=UTC)
 PIN = SecretStr("hidden-pin")
-
-
-def holding(kind: Any, items: dict[Any, Any], **options: Any) -> Bench:
-    """A machine whose dict `t` has these items."""
-    bench = Bench(machine({"t": kind}), **options).migrate()
-    bench(lambda m: m.t.update(items))
-    return bench
 
 
 class Color(Enum):
@@ -233,117 +226,6 @@ def test_data_of_level_11_are_refused_only_if_they_may_hide_secrets() -> None:
     with pytest.raises(RaftException, match="--show-secrets"):
         ask(bench, "SELECT * FROM t")
     assert ask(bench, "SELECT pin FROM t", shows_secrets=True) == [("hidden-pin",)]
-
-
-def test_decimals_compare_and_add_up_exactly_however_wide() -> None:
-    for last in "0.1", "1234567890123456789.1":
-        amounts = [*map(Decimal, ("9", "10.10", "-0.2", "10.1", last))]
-        bench = holding(dict[int, Decimal], dict(enumerate(amounts)))
-        found = ask(bench, "SELECT value FROM t WHERE value > 9.5 ORDER BY value DESC")
-        assert [Decimal(str(one)) for (one,) in found] == sorted(
-            (amount for amount in amounts if amount > 9), reverse=True
-        )
-        query = (
-            "SELECT count(DISTINCT value), decimal_sum(value), decimal_mul(max(value), 3) FROM t"
-        )
-        ((count, *totals),) = ask(bench, query)
-        assert (count, *map(Decimal, totals)) == (4, sum(amounts), 3 * max(amounts))
-        query = "SELECT sum(value) OVER (ROWS 1 PRECEDING) FROM t WHERE key < 4"
-        assert ask(bench, query) == [(9,), (19.1,), (9.9,), (9.9,)]
-
-
-@pytest.mark.parametrize(
-    ("query", "problem"),
-    [
-        ("SELECT sum(value) FROM t", "too many digits: use decimal_sum"),
-        ("SELECT sum(key) FROM t", "'a' is not a number"),
-        ("SELECT decimal_add('1E+5000', 1)", "more than 1000 digits"),
-        ('SELECT "valu" FROM t', "no such column"),
-        ("SELECT * FROM u", "no such table: u; there are t"),
-        ("UPDATE t SET value = 0", "use `pyraft-fast repair`"),
-        ("CREATE TABLE u AS SELECT decimal_sum(value) FROM t", "use CREATE VIEW"),
-        ("DELETE FROM t", "use `pyraft-fast repair`"),
-    ],
-)
-def test_a_query_that_would_mislead_is_refused(query: str, problem: str) -> None:
-    with pytest.raises(RaftException, match=problem):
-        ask(holding(dict[str, int], {"a": 2**63 - 1, "b": 1}), query)
-
-
-@dataclass
-class Line:
-    price: Decimal
-    rate: Decimal
-
-
-@dataclass
-class Event:
-    amount: Decimal
-    wide: int
-    large: int
-    count: int
-    line: Line
-
-
-@pytest.fixture(scope="module")
-def events() -> Bench:
-    line = Line(Decimal("0.1"), Decimal("1.00000000000000000001"))
-    items = [
-        Event(Decimal("0.1"), 9, 2**62, 3, line),
-        Event(Decimal("0.2"), 10**19 + 1, 1, 1, line),
-    ]
-    return holding(dict[int, Event], dict(enumerate(items)))
-
-
-@pytest.mark.parametrize(
-    "query",
-    [
-        "SELECT sum(amount * count) FROM t",
-        'SELECT count * t."Amount" FROM t',
-        "SELECT large * 4 FROM t",
-        "SELECT -wide FROM t",
-        "SELECT abs(wide) FROM t",
-        "SELECT CAST(wide AS INTEGER) FROM t",
-        "SELECT total(amount) FROM t",
-        "SELECT avg(wide) FROM t",
-        "SELECT sum(amount) OVER (ORDER BY key) - 1 FROM t",
-        "SELECT CASE WHEN key THEN amount END * 3 FROM t",
-        "SELECT a * 3 FROM (SELECT max(amount) a FROM t)",
-        "SELECT (SELECT amount AS a FROM t) * 3",
-        "WITH u(a) AS (SELECT amount FROM t) SELECT a * 3 FROM u",
-        "SELECT decimal_add(1, 2) * 3",
-        "SELECT key FROM t WHERE wide = 10000000000000000001",
-        "SELECT line->>'price' * 3 FROM t",
-        "SELECT json_extract(line, '$.rate') FROM t",
-    ],
-)
-def test_a_query_that_could_round_is_refused(events: Bench, query: str) -> None:
-    with pytest.raises(RaftException, match=r"be rounded|too many digits"):
-        ask(events, query)
-
-
-@pytest.mark.parametrize(
-    ("query", "expected"),
-    [
-        ("SELECT avg(amount) FROM t", [0.15]),
-        ("SELECT round(2.675, 2)", [2.68]),
-        ("SELECT key FROM t WHERE wide = '10000000000000000001'", [1]),
-        ("SELECT key FROM t GROUP BY 1 HAVING max(wide) > 10", [1]),
-        ("SELECT key FROM t WHERE (SELECT min(wide) FROM t) < 10", [0, 1]),
-        ("SELECT key FROM t WHERE decimal_mul(amount, count) = 0.30", [0]),
-        ("SELECT decimal_sum(wide) FROM t GROUP BY key ORDER BY 1", ["9", str(10**19 + 1)]),
-        ("SELECT decimal_sum(count) FILTER (WHERE key) OVER () FROM t", ["1", "1"]),
-        ("SELECT decimal_sum(line->'rate') FROM t", ["2.00000000000000000002"]),
-        ("SELECT CAST(amount AS REAL) * 2 FROM t", [0.2, 0.4]),
-        ("SELECT -amount FROM t WHERE count * 2 > 3 -- amount * 2", [-0.1]),
-        ("SELECT count(amount) * 2 FROM (SELECT * FROM t) WHERE amount > -1", [4]),
-        ("SELECT CASE WHEN wide > 9 THEN 1 ELSE 0 END + 1 FROM t", [1, 2]),
-        ("SELECT key FROM t WHERE wide IN (SELECT wide FROM t)", [0, 1]),
-        ("SELECT 'amount * 2' FROM t AS u LIMIT 1", ["amount * 2"]),
-    ],
-)
-def test_a_query_on_exact_numbers_is_right(events: Bench, query: str, expected: Any) -> None:
-    assert [value for (value,) in ask(events, query)] == expected
 
 
 Odd = TypedDict("Odd", {"key": int, "KEY": int, 'a"); DROP TABLE t; --': int, "=1": int})
