@@ -7,7 +7,8 @@ from pathlib import Path
 from tests import ROOT
 
 PACKAGE = ROOT / "pyraft_fast"
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])
+PATTERNS = ("*.md", "ext/*.md", "docs/**/*.md", "examples/**/*.md")
+PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
 TOP_FOLDERS = ("docs", "examples", "ext", "pyraft_fast", "tests", "tools")
 FOLDERS = {*TOP_FOLDERS, *(path.parent.name for path in PACKAGE.glob("*/__init__.py"))}
 # Other pages also name the reader's own files, such as old/orders.py.
