@@ -56,7 +56,6 @@ from pyraft_fast._consensus.scheduler import Scheduler
 from pyraft_fast._consensus.serving_side import BatchIntake
 from pyraft_fast._consensus.snapshot_fetch import SnapshotFetcher
 from pyraft_fast._consensus.ticker import TICK_MS, TickCounter
-from pyraft_fast._consensus.transport.digests import read_note, send_note
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_REMOVED,
@@ -66,6 +65,7 @@ from pyraft_fast._consensus.transport.identity import (
     Refusal,
 )
 from pyraft_fast._consensus.transport.large_messages import Transfers
+from pyraft_fast._consensus.transport.notes import read_note, send_note
 from pyraft_fast._consensus.transport.peers import LinkTarget, PeerLinks
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, encode_forward
 from pyraft_fast._consensus.transport.receiver import Caller
@@ -400,7 +400,7 @@ class Driver:
     def _note_arrived(self, nid: str, frame: Frame) -> None:
         head = read_note(frame)
         if not self.readiness.received(nid, head.note, self._poller.time()):
-            self._serving.digests(nid, head.note)
+            self._serving.note(nid, head.note)
         if head.awaited:
             self.publisher.hasten(head.awaited)
             # Of more than three voters, the sender has asked other followers too.
@@ -416,7 +416,7 @@ class Driver:
         if frame.type == _MESSAGE:
             self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
-        elif frame.type == FrameType.DIGESTS:
+        elif frame.type == FrameType.NOTE:
             self._note_arrived(nid, frame)
         elif frame.type == FrameType.FORWARD:
             self._forwarded(nid, decode_forward(frame))

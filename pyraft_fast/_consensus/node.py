@@ -59,7 +59,6 @@ from pyraft_fast._consensus.status import status_of
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.ticker import TICK_MS
-from pyraft_fast._consensus.transport.digests import send_note
 from pyraft_fast._consensus.transport.frames import Invitation
 from pyraft_fast._consensus.transport.handshake import Principal, make_authenticator
 from pyraft_fast._consensus.transport.identity import (
@@ -72,6 +71,7 @@ from pyraft_fast._consensus.transport.identity import (
     StartInfo,
     judge_hello,
 )
+from pyraft_fast._consensus.transport.notes import send_note
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
@@ -421,7 +421,7 @@ class ConsensusNode:
                 driver.intake.propose(start, batch, count, payload)
             case pipe.ReadRequest(context, by_lease):
                 driver.read(context, by_lease)
-            case pipe.Digests(nid, note, awaited):
+            case pipe.Note(nid, note, awaited):
                 self._send_note(driver, nid, note, awaited)
             case pipe.SnapshotTaken(path, index, term):
                 driver.snapshot_taken(path, index, term)

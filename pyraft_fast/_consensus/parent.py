@@ -135,11 +135,11 @@ class ParentPipe(asyncio.BufferedProtocol):
         """Request a new snapshot."""
         self.send(pipe.SnapshotRequest())
 
-    def digests(self, nid: str, note: bytes) -> None:
-        """Deliver a note from the divergence guard of member `nid`."""
+    def note(self, nid: str, note: bytes) -> None:
+        """Deliver a note from member `nid`."""
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= UNREAD_BYTES_MAX:
-            self.send(pipe.DigestsFrom(nid, note))
+            self.send(pipe.NoteFrom(nid, note))
 
     def done(self, request_id: int, result: object) -> None:
         """Answer a request with its value or its error."""

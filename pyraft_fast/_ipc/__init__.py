@@ -33,6 +33,7 @@ The modules
     system, loop   the operating system, which the simulator replaces; event loops
     os_threads     real threads and processes, even under gevent
     call_mark      which call serving is running, in case it hangs or crashes
+    notes          the kinds of notes that nodes send each other outside the log
     readiness      the notes in which serving says whether it is ready for clients
     sandbox        running calls in a forked child
 """

@@ -6,16 +6,12 @@ the GIL or after it has died, and the next start finds it too. Writing it takes 
 
 import mmap
 import os
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._native._system import MARK_BYTES, CallMark
-
-KIND: Final = "running"
-PREFIX: Final = packb([KIND, 0, 0])[:-1]
-GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.time_limits.suspects`
-GUILTY_PREFIX: Final = packb([GUILTY_KIND, 0, 0])[:-1]
 
 type Memory = mmap.mmap | bytearray
 
@@ -37,14 +33,12 @@ class RunningCall(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the note."""
-        return packb([KIND, 0, [*self]])
+        return packb([*NoteKind.RUNNING_CALL, [*self]])
 
 
-def decode(note: bytes) -> RunningCall | None:
-    """Return the call in `note`, or None for another kind of note. Raises ProtocolError."""
-    if not note.startswith(PREFIX):
-        return None
-    return convert(unpackb(note)[2], RunningCall, "a note about a call")
+def decode(note: bytes) -> RunningCall:
+    """Return the call in a note about one. Raises ProtocolError."""
+    return convert(unpackb(note)[2:3], tuple[RunningCall], "a note about a call")[0]
 
 
 def map_mark(path: str, creates: bool) -> Memory:

@@ -179,8 +179,8 @@ class StatusRequest(ToConsensus):
     request_id: Unsigned
 
 
-class Digests(ToConsensus):
-    """A best-effort note for the divergence guard of node `nid`, or of all members if "".
+class Note(ToConsensus):
+    """A note for node `nid`, or for all members if "". It may be lost.
 
     Both nodes should apply the entries up to `awaited` at once, because clients wait for that.
     """
@@ -245,8 +245,8 @@ class RequestResult(_Message):
     error_text: str
 
 
-class DigestsFrom(_Message):
-    """A note from the guard of member `nid`."""
+class NoteFrom(_Message):
+    """A note from member `nid`."""
 
     nid: str
     note: bytes
@@ -283,7 +283,7 @@ _TYPES: Final[dict[int, type[Message]]] = {
     7: TransferRequest,
     8: StatusRequest,
     9: Shutdown,
-    10: Digests,
+    10: Note,
     11: Fetch,
     12: ClockUpdate,
     13: Leave,
@@ -300,7 +300,7 @@ _TYPES: Final[dict[int, type[Message]]] = {
     36: RequestResult,
     37: LogLine,
     38: Fatal,
-    39: DigestsFrom,
+    39: NoteFrom,
     40: SnapshotRequest,
 }
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}

@@ -1,18 +1,15 @@
 """The notes in which a serving process tells all nodes whether it is ready, and who should lead.
 
-They travel like the notes about digests, but the consensus processes keep them.
+They travel like all notes, but the consensus processes keep them.
 """
 
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import unpackb
 
-KIND: Final = "ready"
-PREFIX: Final = packb([KIND, 0, 0, 0])[:-2]
-CANDIDACY_KIND: Final = "candidacy"
-CANDIDACY_PREFIX: Final = packb([CANDIDACY_KIND, 0, 0, 0])[:-2]
-KEEP_LEAD: Final = packb(["keep lead", 0])  # an operator has chosen the current leader
+KEEP_LEAD: Final = packb([*NoteKind.KEEP_LEAD])  # an operator has chosen the current leader
 # The reasons for not being ready that `status` looks for.
 DISK_STUCK: Final = "the node's disk does not finish a write"
 NOT_STORED: Final = "no majority stores new entries"
@@ -27,7 +24,12 @@ class ReadinessReport(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the note."""
-        return packb([KIND, 0, self.is_ready, self.applied])
+        return packb([*NoteKind.READINESS, self.is_ready, self.applied])
+
+    @classmethod
+    def decode(cls, note: bytes) -> ReadinessReport:
+        """Raises ProtocolError."""
+        return convert(unpackb(note)[2:4], cls, "a note about readiness")
 
 
 class Candidacy(NamedTuple):
@@ -38,13 +40,9 @@ class Candidacy(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the note."""
-        return packb([CANDIDACY_KIND, 0, self.takes_writes, self.priority])
+        return packb([*NoteKind.CANDIDACY, self.takes_writes, self.priority])
 
-
-def decode(note: bytes) -> ReadinessReport | Candidacy | None:
-    """Return the content of `note`, or None for another kind of note. Raises ProtocolError."""
-    if note.startswith(PREFIX):
-        return convert(unpackb(note)[2:], ReadinessReport, "a note about readiness")
-    if note.startswith(CANDIDACY_PREFIX):
-        return convert(unpackb(note)[2:], Candidacy, "a note about leading")
-    return None
+    @classmethod
+    def decode(cls, note: bytes) -> Candidacy:
+        """Raises ProtocolError."""
+        return convert(unpackb(note)[2:4], cls, "a note about leading")

@@ -25,7 +25,7 @@ class ConsensusEvents:
     fatal: Callable[[int, str], None]
     records: Callable[[], None]
     ended: Callable[[str], None]  # the process is gone; the text says how
-    peer_message: Callable[[str, bytes], None]  # a note from another node
+    note: Callable[[str, bytes], None]  # from the node with that id
     snapshot: Callable[[], None]  # consensus needs a new snapshot
     compute: Callable[[BatchToExecute], None]  # a batch for the leader's pipeline
 
@@ -109,7 +109,7 @@ class Consensus(ProposalSink, Protocol):
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
 
-    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
+    def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
         """Send a note to node `nid`, or to all others if it is "". It may be lost."""
 
     def shutdown(self) -> None:

@@ -18,8 +18,8 @@ from random import Random
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb
+from pyraft_fast._ipc.notes import FOR_CONSENSUS, kind_of
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch, Ready, RoleStatus
-from pyraft_fast._ipc.readiness import CANDIDACY_PREFIX, KEEP_LEAD, PREFIX
 from pyraft_fast._ipc.system import SEED_BYTES
 from pyraft_fast._native import _entry
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
@@ -30,9 +30,6 @@ from pyraft_fast.testing._timeline import Timeline
 CLUSTER: Final = 1  # the cluster's id
 PORT: Final = 5010
 ENTRY_SECONDS: Final = 0.001  # each entry advances the clock by this much
-
-# The prefixes of messages about which node is fit to lead. Only Raft reads those, so we drop them.
-LEADERSHIP_PREFIXES: Final = (PREFIX, CANDIDACY_PREFIX, KEEP_LEAD)
 
 
 def addr_of(number: int) -> str:
@@ -262,17 +259,17 @@ class InMemoryConsensus:
         """Return whether the node may go idle, because it has taken all records."""
         return not self._ring
 
-    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
+    def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
         """Send a message to node `nid`, or to all others if that is "".
 
         Nodes agree on new handlers through these messages. They reach cut nodes too, so that a test
         can add a handler while some are cut.
         """
-        if note.startswith(LEADERSHIP_PREFIXES):
+        if kind_of(note) in FOR_CONSENSUS:  # only Raft reads which node is fit to lead
             return
         for number, member in self._group.members.items():
             if number != self._number and nid in ("", str(number)):
-                self.post(member.events.peer_message, str(self._number), note)
+                self.post(member.events.note, str(self._number), note)
 
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Report the status or transfer the leadership. Changes of membership are refused.

@@ -6,12 +6,14 @@ another minute to apply them.
 
 from typing import Final
 
-from pyraft_fast._ipc.call_mark import GUILTY_PREFIX
-from pyraft_fast._ipc.readiness import KEEP_LEAD, Candidacy, decode
+from pyraft_fast._ipc.notes import FOR_CONSENSUS, NoteKind, kind_of
+from pyraft_fast._ipc.readiness import Candidacy, ReadinessReport
 from pyraft_fast._raft.fitness import UNREPORTED
 from pyraft_fast._raft.raft import Raft
 
 FRESH_SECONDS: Final = 3.0  # members report every second, unless a handler blocks them
+# A new link gets our last note of these kinds. A restarted node needs the verdicts before it leads.
+REPEATED: Final = frozenset({NoteKind.READINESS, NoteKind.CANDIDACY, NoteKind.VERDICTS})
 
 
 class PeerReadiness:
@@ -20,32 +22,33 @@ class PeerReadiness:
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
         self._last_contact: dict[str, float] = {}
-        self.own_notes: dict[object, bytes] = {}  # the last of each kind, to repeat on new links
+        self.own_notes: dict[NoteKind, bytes] = {}  # the last of each `REPEATED` kind
 
     def sent(self, note: bytes) -> None:
         """Record a note of this node if new links need it. Raises ProtocolError."""
-        report = decode(note)
-        if report is not None:
-            self.own_notes[type(report)] = note
-        elif note.startswith(GUILTY_PREFIX):  # a restarted node must know them before it leads
-            self.own_notes[GUILTY_PREFIX] = note
-        if isinstance(report, Candidacy):
-            self._take_candidacy(self._raft.nid, report)
-        elif note == KEEP_LEAD:
+        kind = kind_of(note)
+        if kind in REPEATED:
+            self.own_notes[kind] = note
+        if kind is NoteKind.CANDIDACY:
+            self._take_candidacy(self._raft.nid, Candidacy.decode(note))
+        elif kind is NoteKind.KEEP_LEAD:
             self._raft.keep_lead()
 
     def received(self, nid: str, note: bytes, now: float) -> bool:
-        """Record a member's note. Returns False for another subject. Raises ProtocolError."""
-        raft, report = self._raft, decode(note)
-        if isinstance(report, Candidacy):
-            self._take_candidacy(nid, report)
-        elif report is not None:
+        """Record a member's note. Returns False if it is for serving. Raises ProtocolError."""
+        raft, kind = self._raft, kind_of(note)
+        if kind not in FOR_CONSENSUS:
+            return False
+        if kind is NoteKind.CANDIDACY:
+            self._take_candidacy(nid, Candidacy.decode(note))
+        elif kind is NoteKind.READINESS:
+            report = ReadinessReport.decode(note)
             raft.ready[nid], self._last_contact[nid] = report.is_ready, now
             before = raft.fitness.get(nid, UNREPORTED)
             raft.fitness[nid] = before._replace(applied=report.applied, tick=raft.ticks)
-        elif note == KEEP_LEAD:
+        else:
             raft.keep_lead()
-        return report is not None or note == KEEP_LEAD
+        return True
 
     def _take_candidacy(self, nid: str, said: Candidacy) -> None:
         before = self._raft.fitness.get(nid, UNREPORTED)

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from pyraft_fast._base.limits import DIGESTS_BYTES_MAX, INCARNATION_MAX
+from pyraft_fast._base.limits import INCARNATION_MAX, NOTE_BYTES_MAX
 from pyraft_fast._base.serialization import Unsigned
 from pyraft_fast._security.secrets import CODE_BYTES, NONCE_BYTES
 
@@ -36,7 +36,7 @@ class FrameType(IntEnum):
     SNAPSHOT_CHUNK = 9
     REQUEST = 10
     RESPONSE = 11
-    DIGESTS = 12
+    NOTE = 12
     SNAPSHOT_WANTED = 13
     PROVE = 14  # these three are used only for authentication; see `handshake`
     CHALLENGE = 15
@@ -162,8 +162,8 @@ class SnapshotAck(Struct):
     reason: Text = ""
 
 
-class DigestsHeader(Struct):
+class NoteHeader(Struct):
     """A note from one serving process to another."""
 
-    note: Annotated[bytes, Meta(max_length=DIGESTS_BYTES_MAX)]
-    awaited: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0  # see `pipe.Digests`
+    note: Annotated[bytes, Meta(max_length=NOTE_BYTES_MAX)]
+    awaited: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0  # see `pipe.Note`

@@ -17,15 +17,10 @@ from msgspec.structs import astuple
 
 from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._base.serialization import convert, packb, unpackb
-from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._output.statistics import Histogram
 from pyraft_fast._version import VERSION
-from pyraft_fast.errors import ProtocolError
 
-logger = get_logger(__name__)
-
-HEAD: Final = ("card", 0)  # kind and version
-PREFIX: Final = packb([*HEAD])[1:]  # follows the first byte, which counts the fields
 FRESH_SECONDS: Final = 5.0
 WRITES_MAX: Final = 100  # the most frequent writes of machines, whose times a card carries
 TEXT_LENGTH_MAX: Final = 300
@@ -70,24 +65,16 @@ class Cards:
         if members and (self._http or any(card.http for card, _ in self._received.values())):
             lags = {peer["nid"]: peer["lag"] for peer in peers if "lag" in peer}
             card = Card(VERSION, self._http, lags, self._busiest_writes())
-            self._send_note("", packb([*HEAD, *astuple(card)]))  # "" stands for all other nodes
+            self._send_note("", packb([*NoteKind.CARD, *astuple(card)]))  # to all other nodes
 
     def _busiest_writes(self) -> dict[str, tuple[int, int]]:
         times = self._write_times
         names = heapq.nlargest(WRITES_MAX, times, key=lambda name: times[name].count)
         return {name: (times[name].share_ns(0.5), times[name].share_ns(0.99)) for name in names}
 
-    def receive(self, nid: str, note: bytes) -> bool:
-        """Handle a note from another node. Returns False if it is about something else."""
-        if not note.startswith(PREFIX, 1):
-            return False
-        try:
-            card = convert(unpackb(note)[len(HEAD) :], Card, "a member's card")
-        except ProtocolError as error:
-            logger.warning("node %s: %s", nid, error)
-        else:
-            self._received[nid] = card, self._time()
-        return True
+    def receive(self, nid: str, note: bytes) -> None:
+        """Keep another member's card. Raises ProtocolError."""
+        self._received[nid] = convert(unpackb(note)[2:], Card, "a member's card"), self._time()
 
     def known(self, down: Iterable[str]) -> dict[str, Card]:
         """Return the recent cards, and the last one of each member that is `down`, by node id.

@@ -16,9 +16,10 @@ from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
-from msgspec import DecodeError, Struct, msgpack
+from msgspec import DecodeError, msgpack
 
 from pyraft_fast._base.serialization import Unsigned, convert
+from pyraft_fast._ipc.notes import NoteKind, kind_of
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._quorum import commit_index
@@ -33,13 +34,8 @@ from pyraft_fast._server.digests.running_digest import (
 )
 from pyraft_fast.errors import ProtocolError
 
-VERSION: Final = 1  # of digests and their encoding; other versions are ignored
 PAIRS_MAX: Final = 512  # digests per message
 WAITING_MAX: Final = 64  # reports that we keep from a node that is ahead of us
-# The kinds of notes; docs/contributing/formats.md has their layouts.
-REPORT: Final = 0
-ASK: Final = 1
-ANSWER: Final = 2
 NEVER: Final = (1 << 63) - 1  # larger than any index
 
 
@@ -75,19 +71,12 @@ class DigestReply(NamedTuple):
     commands: list[int]
 
 
-class _Head(Struct, array_like=True):
-    """The start of any note, whatever follows."""
-
-    kind: object
-    version: object
-
-
 _BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a report or an answer
 
 
 # Reports are by far the most frequent notes, so they are recognized and decoded in one step each.
 # `[:-6]` cuts off the six zeros, and leaves the array's header, the kind and the version.
-REPORT_PREFIX: Final = packb([REPORT, VERSION, 0, 0, 0, 0, 0, 0])[:-6]
+REPORT_PREFIX: Final = packb([*NoteKind.DIGEST_REPORT, 0, 0, 0, 0, 0, 0])[:-6]
 _decode_report: Final = msgpack.Decoder(
     tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned], tuple[str, ...], Unsigned]
 ).decode
@@ -99,23 +88,20 @@ def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
         sums = [*note.sampled, *(note.every or ())]
         flat = [word for pair in note.pairs for word in pair]  # index, digest, index, ...
         mode, excluded = MODES.index(note.mode), [*note.excluded]
-        return packb([REPORT, VERSION, mode, note.index, sums, flat, excluded, note.until])
+        return packb([*NoteKind.DIGEST_REPORT, mode, note.index, sums, flat, excluded, note.until])
     if isinstance(note, DigestRequest):
-        return packb([ASK, VERSION, note.low, note.high])
+        return packb([*NoteKind.DIGEST_REQUEST, note.low, note.high])
     flat = [word for pair in note.pairs for word in pair]
-    return packb([ANSWER, VERSION, note.low, note.high, flat, note.commands])
+    return packb([*NoteKind.DIGEST_REPLY, note.low, note.high, flat, note.commands])
 
 
-def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply | None:
-    """Decode another node's note, or return None if it has another version.
-
-    Raises ProtocolError for anything malformed.
-    """
+def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply:
+    """Decode another node's note. Raises ProtocolError."""
     what = "a note about digests"
     try:
         if data.startswith(REPORT_PREFIX):
             return _report(*_decode_report(data)[2:])
-        return _decode_other(unpackb(data), what)
+        return _decode_other(kind_of(data), unpackb(data), what)
     except (ValueError, IndexError, DecodeError) as error:
         raise ProtocolError(f"{what} is malformed: {error}") from error
 
@@ -125,19 +111,17 @@ def _report(mode: int, index: int, sums: list[int], flat: list[int], *rest: Any)
     return DigestReport(MODES[mode], index, Sum(sums[0], sums[1]), every, _pairs(flat), *rest)
 
 
-def _decode_other(fields: Any, what: str) -> DigestReport | DigestRequest | DigestReply | None:
-    head = convert(fields, _Head, what)
-    if head.version != VERSION:
-        return None
-    if head.kind == ASK:
+def _decode_other(
+    kind: NoteKind | None, fields: Any, what: str
+) -> DigestReport | DigestRequest | DigestReply:
+    if kind is NoteKind.DIGEST_REQUEST:
         return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
-    # In a report, these four are the mode, the index, the sums and the pairs.
-    low, high, first, second = convert(fields[2:6], _BODY, what)
-    if head.kind == REPORT:  # of another release, with fewer or more fields
-        return _report(low, high, first, second)
-    if head.kind == ANSWER:
-        return DigestReply(low, high, _pairs(first), second)
-    raise ProtocolError(f"{what} of kind {head.kind!r:.40}")
+    if kind is NoteKind.DIGEST_REPORT:  # of another release, with fewer or more fields
+        return _report(*convert(fields[2:6], _BODY, what))
+    if kind is NoteKind.DIGEST_REPLY:
+        low, high, flat, commands = convert(fields[2:6], _BODY, what)
+        return DigestReply(low, high, _pairs(flat), commands)
+    raise ProtocolError(f"{what} has an unknown kind")
 
 
 def _pairs(words: list[int]) -> list[tuple[int, int]]:

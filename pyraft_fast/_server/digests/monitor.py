@@ -14,7 +14,6 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.digests.comparer import (
     DigestComparer,
     DigestReport,
@@ -32,9 +31,6 @@ from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._storage.disk import Disk
-from pyraft_fast.errors import ProtocolError
-
-logger = get_logger(__name__)
 
 # The least time between reports in mode `sampled`. Each one wakes all processes of the cluster.
 REPORT_SECONDS: Final = 0.1
@@ -172,18 +168,8 @@ class DivergenceMonitor:
             self._link.send_note("", encode(self.comparer.report(self.confirmations.excluded())))
 
     def receive(self, nid: str, data: bytes) -> None:
-        """Handle a note from another node."""
-        try:
-            note = decode(data)
-            # A stuck node's note has another format version than the notes about digests, so
-            # `decode` returns None for it. `peers` ignores all other such notes.
-            if note is None:
-                self.peers.receive(nid, data)
-                return
-        except ProtocolError as error:
-            logger.warning("node %s: %s", nid, error)
-            return
-
+        """Handle another node's note about digests. Raises ProtocolError."""
+        note = decode(data)
         if isinstance(note, DigestReport):
             self.peers.reported(nid, note.index)
             if not self._state.is_halted:

@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb, unpackb
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._server.digests.ties import Testimony
 
-STUCK_NOTE: Final = [6, 2]  # kind and version
-STUCK_SECONDS: Final = 0.5  # for which such a note is valid
+STUCK_SECONDS: Final = 0.5  # for which the note of a stuck node is valid
 REPORT_SECONDS: Final = 2.5  # for which a report is valid; idle nodes send one a second
 
 # The values of `Stuck.rank`, which says whether a node could resume the log from its own data,
@@ -37,7 +37,7 @@ class Stuck(NamedTuple):
 
     def encode(self, testimony: Testimony | None = None) -> bytes:
         """Encode the note in msgpack. A node in a tie adds its testimony."""
-        return packb([*STUCK_NOTE, *self, *([] if testimony is None else [[*testimony]])])
+        return packb([*NoteKind.STUCK, *self, *([] if testimony is None else [[*testimony]])])
 
 
 class Peers:
@@ -54,14 +54,13 @@ class Peers:
         self._reports[nid] = index, self._clock() + REPORT_SECONDS
 
     def receive(self, nid: str, note: bytes) -> None:
-        """Handle a note if it says that a node is stuck. Raises ProtocolError."""
+        """Take the note of a node that is stuck. Raises ProtocolError."""
         fields = unpackb(note)
-        if fields[:2] == STUCK_NOTE:
-            stuck = convert(fields[2:5], Stuck, "a note of a node that is stuck")
-            self._stuck[nid] = stuck, self._clock() + STUCK_SECONDS
-            self._testimonies.pop(nid, None)
-            if len(fields) > 5:
-                self._testimonies[nid] = convert(fields[5], Testimony, "a testimony")
+        stuck = convert(fields[2:5], Stuck, "a note of a node that is stuck")
+        self._stuck[nid] = stuck, self._clock() + STUCK_SECONDS
+        self._testimonies.pop(nid, None)
+        if len(fields) > 5:
+            self._testimonies[nid] = convert(fields[5], Testimony, "a testimony")
 
     def testimonies(self, nids: Collection[str]) -> dict[str, Testimony]:
         """Return the testimonies in the unexpired notes of these nodes."""

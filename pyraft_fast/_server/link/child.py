@@ -133,9 +133,9 @@ class ConsensusChild:
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         self._send(REQUESTS[request.name](request_id, *request.fields))
 
-    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
+    def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
         if len(self._backlog) < BACKLOG_PARTS_MAX:
-            self._send(pipe.Digests(nid, note, awaited))
+            self._send(pipe.Note(nid, note, awaited))
 
     def shutdown(self) -> None:
         self._send(pipe.Shutdown())
@@ -214,8 +214,8 @@ class ConsensusChild:
             events.done(message.request_id, message.value, message.error_code, message.error_text)
         elif isinstance(message, pipe.Resend):
             events.resend()
-        elif isinstance(message, pipe.DigestsFrom):
-            events.peer_message(message.nid, message.note)
+        elif isinstance(message, pipe.NoteFrom):
+            events.note(message.nid, message.note)
         elif isinstance(message, pipe.LogLine):
             events.log(message.level, message.text)
         elif isinstance(message, pipe.SnapshotRequest):

@@ -98,7 +98,7 @@ class Link:
         With `awaited`, both nodes get the entries up to that one without the usual delays.
         """
         if (process := self._state.consensus) is not None:
-            process.send_peer_message(nid, note, awaited)
+            process.send_note(nid, note, awaited)
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the log's clock; see `clocks`."""

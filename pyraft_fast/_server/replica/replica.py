@@ -20,7 +20,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from pyraft_fast._commands.notifications.census import Census
+from pyraft_fast._ipc.notes import NoteKind, kind_of
+from pyraft_fast._base.serialization import unpackb
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.errors import ProtocolError
+from pyraft_fast._server.cluster.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
@@ -58,6 +62,10 @@ from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, Uncertain
 from pyraft_fast.future import Future
+
+logger = get_logger(__name__)
+
+type Receiver = Callable[[str, bytes], None]  # takes the sender's id and a note
 
 
 class ReplicaOwner(MemoryOwner, Protocol):
@@ -154,7 +162,28 @@ class Replica:
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
         self.cards = Cards(settings.http or "", machines.driver.times, link.send_note, loop.time)
         channels = host.store.channels
-        channels.attach_census(Census(loop, channels, self._census_peers, link.send_note))
+        census = Census(loop, channels, self._census_peers, link.send_note)
+        channels.attach_census(census)
+        self._receivers = self._route_notes(census)
+
+    def _route_notes(self, census: Census) -> dict[NoteKind, Receiver]:
+        """Name the receiver of each kind of note. It raises ProtocolError for a malformed one."""
+        monitor, supervisor = self.checks.monitor, self.machines.supervisor
+        versions = self.agreement.versions
+        return {
+            NoteKind.DIGEST_REPORT: monitor.receive,
+            NoteKind.DIGEST_REQUEST: monitor.receive,
+            NoteKind.DIGEST_REPLY: monitor.receive,
+            NoteKind.STUCK: monitor.peers.receive,
+            NoteKind.PROGRAM: versions.receive_program,
+            NoteKind.OUTLINE: versions.announcer.receive_outline,
+            NoteKind.CENSUS_QUESTION: census.receive_question,
+            NoteKind.CENSUS_ANSWER: census.receive_answer,
+            NoteKind.CARD: self.cards.receive,
+            NoteKind.LEADER_WATCH: self.machines.leader_watch.receive,
+            NoteKind.RUNNING_CALL: supervisor.receive_running_call,
+            NoteKind.VERDICTS: supervisor.suspects.receive,
+        }
 
     # For the owner
 
@@ -242,7 +271,7 @@ class Replica:
             fatal=lambda status, text: self.state.fail(text, status),
             records=self.turn.drain,
             ended=self._ended,
-            peer_message=self._receive,
+            note=self._receive,
             snapshot=self.log.saving.ask,
             compute=self.machines.driver.batch_arrived,
         )
@@ -283,20 +312,13 @@ class Replica:
 
     def _receive(self, nid: str, note: bytes) -> None:
         """Route a note from another node's serving process."""
-        # Reports of digests go straight to the monitor. Other parts return True for their own
-        # notes.
-        if not note.startswith(REPORT_PREFIX):
-            census = self._host.store.channels.census
-            for part in (
-                self.cards,
-                self.machines.leader_watch,
-                self.machines.supervisor,
-                self.agreement.versions,
-                census,
-            ):
-                if part is not None and part.receive(nid, note):
-                    return
-        self.checks.monitor.receive(nid, note)
+        try:
+            if (kind := kind_of(note)) in self._receivers:
+                self._receivers[kind](nid, note)
+            else:
+                unpackb(note)  # a newer release has more kinds, so only nonsense gets a warning
+        except ProtocolError as error:
+            logger.warning("node %s: %s", nid, error)
 
     def _ended(self, how: str) -> None:
         """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""

@@ -26,7 +26,6 @@ from pyraft_fast._ipc.call_mark import read_mark
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.time_limits.leader_watch import BUSY
@@ -51,9 +50,7 @@ from pyraft_fast._store.computed import (
     NamedRead,
 )
 from pyraft_fast._store.results import Result
-from pyraft_fast.errors import CommandError, ProtocolError, RaftException
-
-logger = get_logger(__name__)
+from pyraft_fast.errors import CommandError, RaftException
 
 T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
@@ -157,16 +154,9 @@ class CallSupervisor(CallGuard):
 
     # Other nodes
 
-    def receive(self, nid: str, note: bytes) -> bool:
-        """Handle a note from another node. Returns False if it is about something else."""
-        try:
-            call = call_mark.decode(note)
-            if call is None:
-                return self.suspects.receive(note)
-            self._report(nid, call)
-        except ProtocolError as error:
-            logger.warning("node %s: %s", nid, error)
-        return True
+    def receive_running_call(self, nid: str, note: bytes) -> None:
+        """Hear of a call that runs for long on another node, or has crashed it."""
+        self._report(nid, call_mark.decode(note))
 
     def _report(self, nid: str, call: call_mark.RunningCall) -> None:
         self._reads.report(nid, call)

@@ -24,6 +24,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.events import Events
@@ -41,8 +42,7 @@ RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled 
 UNREADY_SECONDS: Final = 5  # without a reply, in place of `DEPOSE_SWEEPS` if nothing waits
 WARY_SECONDS: Final = 5  # without trouble, before the patience is back to normal
 PATIENCE_MAX: Final = 81  # times `DEPOSE_SWEEPS`; each forced transfer triples it
-# "stage" is the tag of these notes between nodes.
-PROBE, ALIVE, BUSY, DEPOSE = NOTES = [packb(["stage", 0, number]) for number in range(4)]
+PROBE, ALIVE, BUSY, DEPOSE = [packb([*NoteKind.LEADER_WATCH, number]) for number in range(4)]
 
 
 class LeaderWatch:
@@ -177,8 +177,8 @@ class LeaderWatch:
         self._asked_term = role.term
         self._link.transfer(self._host.nid if role.role == "follower" and is_first else "")
 
-    def receive(self, nid: str, note: bytes) -> bool:
-        """Handle a note from another node. Returns False if it is about something else."""
+    def receive(self, nid: str, note: bytes) -> None:
+        """Handle one of the four notes of another node's watch."""
         if note == PROBE and self._availability.may_compute():  # not while it loads a snapshot
             self._link.send_note(nid, ALIVE)
         elif note == DEPOSE:
@@ -194,4 +194,3 @@ class LeaderWatch:
         elif note == ALIVE and nid == self._roles.current.leader_nid:
             self._silent_sweeps = 0
             self._unready_seconds = 0
-        return note in NOTES

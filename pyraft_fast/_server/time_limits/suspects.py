@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.serialization import convert, packb
-from pyraft_fast._ipc.call_mark import GUILTY_KIND, GUILTY_PREFIX, RunningCall
+from pyraft_fast._ipc.call_mark import RunningCall
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast.errors import TryAgain
 
@@ -213,16 +214,15 @@ class Suspects:
             for call_id, suspect in self.known.items()
             if suspect.is_guilty
         ]
-        return packb([GUILTY_KIND, 0, verdicts]) if verdicts else None
+        return packb([*NoteKind.VERDICTS, verdicts]) if verdicts else None
 
-    def receive(self, note: bytes) -> bool:
-        """Adopt another node's verdicts. False for another kind of note. Raises ProtocolError."""
-        if not note.startswith(GUILTY_PREFIX):
-            return False
-        verdicts = convert(unpackb(note)[2], list[tuple[str, int, bool, float]], "a note on calls")
+    def receive(self, nid: str, note: bytes) -> None:
+        """Adopt another node's verdicts. Raises ProtocolError."""
+        (verdicts,) = convert(
+            unpackb(note)[2:3], tuple[list[tuple[str, int, bool, float]]], "a note on calls"
+        )
         for command, checksum, is_endless, age_seconds in verdicts:
             self.convict(CallId(command, checksum), is_endless, age_seconds)
-        return True
 
     def _add(self, call_id: CallId, suspect: Suspect) -> None:
         self.known[call_id] = suspect

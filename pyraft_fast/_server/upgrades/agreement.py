@@ -34,20 +34,19 @@ which arguments are data keys, so that a sharded cluster can route the command.
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 from msgspec import Meta, Struct
 
 from pyraft_fast._base.serialization import convert
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._store.agreement import Agreement, HandlerVersion, KeyLayout, Lacking
 
 # A note begins with its kind and the version of its format. Kinds must be unique among all notes
 # between serving processes; `digests`, for example, has 0 to 2 and 6.
-PROGRAM_NOTE: Final = 3
-NOTE_VERSION: Final = 2
 
 type Offers = Mapping[str, tuple[HandlerVersion, ...]]
 type Commands = Mapping[str, HandlerVersion | Lacking]
@@ -136,15 +135,12 @@ def encode(program: Program) -> bytes:
     else:
         while optional and not any(optional[-1]):
             optional.pop()
-    return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *optional])
+    return packb([*NoteKind.PROGRAM, *fields, *optional])
 
 
-def decode(note: bytes) -> Program | None:
-    """The program in a note; None for a note about something else. Raises ProtocolError."""
-    fields = unpackb(note)
-    if not isinstance(fields, list) or fields[:2] != [PROGRAM_NOTE, NOTE_VERSION]:
-        return None
-    body = convert(fields[2:], _Body, "a note about a program")
+def decode(note: bytes) -> Program:
+    """The program in a note about one. Raises ProtocolError."""
+    body = convert(unpackb(note)[2:], _Body, "a note about a program")
 
     # These lists have one value for each offered version, in order; see `encode`. An older release
     # sends none, and 0 stands for an unknown fingerprint.

@@ -4,7 +4,7 @@ import asyncio
 import os
 from typing import Final
 
-from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
+from pyraft_fast._base.limits import NOTE_BYTES_MAX
 from pyraft_fast._commands.upgrades import (
     MachineVersions,
     NodeOffers,
@@ -34,8 +34,7 @@ PROCESSOR: Final = os.uname().machine.replace("arm64", "aarch64")  # macOS has a
 
 
 def _fits_into_note(offers: Offers) -> bool:
-    # Despite its name, DIGESTS_BYTES_MAX limits notes of all kinds.
-    return len(encode(Program(LEVEL, offers))) <= DIGESTS_BYTES_MAX - NOTE_SPARE_BYTES
+    return len(encode(Program(LEVEL, offers))) <= NOTE_BYTES_MAX - NOTE_SPARE_BYTES
 
 
 class Announcer:
@@ -82,7 +81,7 @@ class Announcer:
     def offer(self, offers: Offers) -> bool:
         """Announce new offers. Returns False if they are too many, which stops the node."""
         self.mine = Program(LEVEL, offers, machines=self._examine_machines())
-        if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
+        if len(encode(self.mine)) > NOTE_BYTES_MAX:
             self._host.fail(
                 f"this program has {len(offers)} write commands of its own, more than nodes "
                 "can list to each other: shorten their names, or merge some of them",

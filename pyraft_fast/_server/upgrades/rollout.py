@@ -13,16 +13,14 @@ writes. They do so every second, and at once after a change. `PeerReleases` comp
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
+from pyraft_fast._base.limits import NOTE_BYTES_MAX
 from pyraft_fast._base.serialization import convert, packb
 from pyraft_fast._commands.upgrades import NodeOffers, PeerReleases
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.upgrades.peers import UNREPORTED, PeerPrograms
 from pyraft_fast._store.agreement import unpinned
 
-KIND: Final = "outline"
-# A note is [KIND, 0, [is_current, outline]].
-PREFIX: Final = packb([KIND, 0, 0])[:-1]  # the bytes of a note before its third field
 SHUNNED_SECONDS: Final = 3.0  # for which a node gets no batch after it has left one undone
 
 
@@ -67,8 +65,8 @@ class Rollout:
         if not (differing and machines):
             return
 
-        note = packb([KIND, 0, [is_current, self._releases.own()]])
-        if len(note) > DIGESTS_BYTES_MAX:  # the size limit of any note
+        note = packb([*NoteKind.OUTLINE, [is_current, self._releases.own()]])
+        if len(note) > NOTE_BYTES_MAX:
             self._warn(
                 "this program has more types than nodes can list to each other, so during the "
                 "rollout older code may run writes on items with newer fields"
@@ -80,8 +78,9 @@ class Rollout:
                 self._send_note(nid, note)
 
     def receive(self, nid: str, note: bytes) -> None:
-        """Handle a note that begins with `PREFIX`. Raises ProtocolError."""
-        is_current, outline = convert(unpackb(note)[2], tuple[bool, bytes], "a note on a release")
+        """Take another node's outline. Raises ProtocolError."""
+        fields = convert(unpackb(note)[2:3], tuple[tuple[bool, bytes]], "a note on a release")
+        is_current, outline = fields[0]
         if note != self._received.get(nid):
             self._releases.learn(nid, outline)
             self._received[nid] = note

@@ -19,7 +19,6 @@ from pyraft_fast._server.upgrades.chooser import Chooser, refusal
 from pyraft_fast._server.upgrades.negotiator import Negotiator
 from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.programs import Function
-from pyraft_fast._server.upgrades.rollout import PREFIX as OUTLINE_PREFIX
 from pyraft_fast._store.agreement import (
     LEVEL,
     HandlerVersion,
@@ -27,8 +26,6 @@ from pyraft_fast._store.agreement import (
 )
 from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast.errors import ProtocolError, RaftException
-
-logger = get_logger(__name__)
 
 NAMES_SHOWN: Final = 10
 
@@ -90,20 +87,10 @@ class Versions:
         self.negotiator.propose_database_count()
         self._owner.agreement_changed()
 
-    def receive(self, nid: str, note: bytes) -> bool:
-        """Handle a note from another node. Returns False if it is about something else."""
-        try:
-            if note.startswith(OUTLINE_PREFIX):
-                self.announcer.receive_outline(nid, note)
-                return True
-            program = decode(note)
-        except ProtocolError as error:
-            logger.warning("node %s: %s", nid, error)
-            return True
-
-        if program is not None and self.announcer.receive(nid, program):
+    def receive_program(self, nid: str, note: bytes) -> None:
+        """Take another node's announcement. Raises ProtocolError."""
+        if self.announcer.receive(nid, decode(note)):
             self.negotiator.follow_up()
-        return program is not None
 
     def lead(self, leads: bool, is_young: bool) -> None:
         """React to a change of role; see `Negotiator.lead`."""

@@ -7,7 +7,7 @@ import pytest
 
 from pyraft_fast import Machine, Timers, read, write
 from pyraft_fast._base.serialization import packb
-from pyraft_fast._server.upgrades.rollout import KIND
+from pyraft_fast._ipc.notes import NoteKind
 from tests.sim.cluster import Cluster
 
 RUNS = count()
@@ -176,7 +176,6 @@ def test_a_rollback_uses_the_newer_code_while_a_node_has_it(cluster):
 
 
 def test_a_damaged_outline_is_logged_and_changes_nothing(cluster, caplog):
-    versions = cluster.nodes[0].service.replica.agreement.versions
-    assert versions.receive(cluster.nodes[2].nid, packb([KIND, 0, [True, b"damaged"]]))
-    assert "invalid outline" in caplog.text
+    cluster.nodes[2].service.link.send_note("", packb([*NoteKind.OUTLINE, [True, b"damaged"]]))
+    cluster.run_until(lambda: "invalid outline" in caplog.text)
     assert cluster.client(cluster.nodes[0]).call("hall.book", "1", "bob") == "PaidHall"

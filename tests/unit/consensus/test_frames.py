@@ -162,7 +162,7 @@ HEADERS: list[tuple[Any, dict[str, Any]]] = [
     (frames.FetchHeader, {"index": 5}),
     (frames.SnapshotChunk, {"index": 5, "term": 1, "offset": 2**63 - 1, "crc": 7}),
     (frames.SnapshotAck, {"index": 5, "term": 1, "offset": 0, "state": "more"}),
-    (frames.DigestsHeader, {"note": b"note"}),
+    (frames.NoteHeader, {"note": b"note"}),
     (SnapshotOffer, {"index": 5, "term": 1, "time_ms": 9, "total_bytes": 10, "membership": b""}),
     (ProbeReply, {"nid": "1", "addr": "a:1", "incarnation": 3, "cluster": 0, "loads": False,
               "removed": False, "listing": ("1", "2"), "leader_addr": ""}),

@@ -69,9 +69,9 @@ def test_a_peer_with_the_secret_gets_a_link_and_replies() -> None:
 
     async def test() -> None:
         await until(link(one, two))
-        assert one.links.send("n2", [encode_frame(FrameType.DIGESTS, {"to": "n2"}, 3), b"abc"])
+        assert one.links.send("n2", [encode_frame(FrameType.NOTE, {"to": "n2"}, 3), b"abc"])
         await until(lambda: two.frames)
-        assert two.frames == [("n1", FrameType.DIGESTS, {"to": "n2"}, b"abc")]
+        assert two.frames == [("n1", FrameType.NOTE, {"to": "n2"}, b"abc")]
         assert two.server.unproven() == []
         at = Address("127.0.0.1", two.port)
         assert await ask(at, "PROBE", {}, 5.0, one.auth) == {"op": "PROBE"}
@@ -189,7 +189,7 @@ def test_links_carry_frames_and_requests_over_tls(
 
     async def test() -> None:
         await until(link(one, two))
-        frame = encode_frame(FrameType.DIGESTS, {}, len(long))
+        frame = encode_frame(FrameType.NOTE, {}, len(long))
         assert one.links.send("n2", [frame, long])
         await until(lambda: two.frames)
         assert two.frames[0][3] == long
@@ -285,9 +285,9 @@ def test_a_server_only_certificate_links_both_ways(
     async def test() -> None:
         await until(link(one, two))
         await until(link(two, one))
-        assert one.links.send("n2", [encode_frame(FrameType.DIGESTS, {}, len(body)), body])
+        assert one.links.send("n2", [encode_frame(FrameType.NOTE, {}, len(body)), body])
         await until(lambda: two.frames)
-        assert two.frames == [("n1", FrameType.DIGESTS, {}, body)]
+        assert two.frames == [("n1", FrameType.NOTE, {}, body)]
 
     run_with([one, two], test)
 

@@ -55,10 +55,10 @@ def test_notes_are_lost_while_the_serving_process_reads_nothing() -> None:
     parent.connection_made(transport)
     note = bytes(10_000)
     for _ in range(1000):
-        parent.digests("2", note)
+        parent.note("2", note)
     assert UNREAD_BYTES_MAX < len(b"".join(sent)) <= UNREAD_BYTES_MAX + 2 * len(note)
     parent.resend()
     assert sent[-1] == pipe.encode(pipe.Resend())
     sent.clear()
-    parent.digests("2", note)
-    assert sent == [pipe.encode(pipe.DigestsFrom("2", note))]
+    parent.note("2", note)
+    assert sent == [pipe.encode(pipe.NoteFrom("2", note))]

@@ -26,7 +26,7 @@ def old_log(level: int = 1) -> FakeLog:
 
 
 def announce(node: FakeNode, nid: str, level: int) -> None:
-    node.in_loop(lambda: node.consensus().events.peer_message(nid, encode(Program(level, {}))))
+    node.in_loop(lambda: node.consensus().events.note(nid, encode(Program(level, {}))))
 
 
 def stop_waiting_for_reports(node: FakeNode) -> None:

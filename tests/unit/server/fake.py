@@ -280,7 +280,7 @@ class FakeConsensus:
         code, text = ("ERR", "one change at a time") if refused else ("", "")
         self.loop.call_soon(self.events.done, request_id, None if refused else True, code, text)
 
-    def send_peer_message(self, nid: str, note: bytes, awaited: int = 0) -> None:
+    def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
         self.log.notes.append((nid, note))
 
     def shutdown(self) -> None:

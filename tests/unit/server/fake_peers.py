@@ -23,7 +23,7 @@ def of_three(log: FakeLog) -> None:
 
 
 def receive(node: FakeNode, nid: str, note: DigestReport | DigestRequest | DigestReply) -> None:
-    node.in_loop(lambda: node.consensus().events.peer_message(nid, encode(note)))
+    node.in_loop(lambda: node.consensus().events.note(nid, encode(note)))
 
 
 def do_stamp(node: Any, words: Any) -> int:
@@ -59,4 +59,4 @@ def join_others(node: FakeNode) -> None:
     apply(node, ["set", "key", "value"])
     for nid in "23":
         note = agreement.encode(service(node).replica.agreement.versions.announcer.mine)
-        node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))
+        node.in_loop(lambda nid=nid, note=note: node.consensus().events.note(nid, note))

@@ -1,8 +1,9 @@
 """The notes with a member's release, page, lags and times."""
 
-from pyraft_fast._base.limits import DIGESTS_BYTES_MAX, NAME_LENGTH_MAX
+from pyraft_fast._base.limits import NAME_LENGTH_MAX, NOTE_BYTES_MAX
 from pyraft_fast._base.serialization import packb
-from pyraft_fast._server.cluster.cards import FRESH_SECONDS, HEAD, WRITES_MAX, Cards
+from pyraft_fast._ipc.notes import NoteKind
+from pyraft_fast._server.cluster.cards import FRESH_SECONDS, WRITES_MAX, Cards
 from pyraft_fast._server.dispatch.command_stats import Times
 
 
@@ -24,7 +25,7 @@ def test_a_node_without_a_page_sends_cards_only_to_a_cluster_with_one() -> None:
     plain.cards.second_passed([{"nid": "1"}])
     assert plain.sent == []
     paged.cards.second_passed([{"nid": "2", "lag": 7}])
-    assert plain.cards.receive("1", paged.sent[0])
+    plain.cards.receive("1", paged.sent[0])
     plain.cards.second_passed([{"nid": "1"}])
     assert len(plain.sent) == 1
     assert plain.cards.known([])["1"].lags == {"2": 7}
@@ -32,7 +33,7 @@ def test_a_node_without_a_page_sends_cards_only_to_a_cluster_with_one() -> None:
 
 def test_an_old_card_counts_only_while_its_member_is_down() -> None:
     member = Member()
-    member.cards.receive("2", packb([*HEAD, "0.99", "db2:8010", {}, {}, "a later field"]))
+    member.cards.receive("2", packb([*NoteKind.CARD, "0.99", "db2:8010", {}, {}, "a later field"]))
     member.now += FRESH_SECONDS
     assert member.cards.known([]) == {}
     assert member.cards.known(["2"])["2"].release == "0.99"
@@ -47,6 +48,6 @@ def test_a_card_has_the_most_frequent_writes_and_fits_into_a_note() -> None:
         member.times[name] = Times()
         member.times[name].add(1000, calls)
     member.cards.second_passed([{"nid": "2"}])
-    assert len(member.sent[0]) < DIGESTS_BYTES_MAX
+    assert len(member.sent[0]) < NOTE_BYTES_MAX
     member.cards.receive("2", member.sent[0])
     assert {*member.cards.known([])["2"].write_times_ns} == {*names[-WRITES_MAX:]}

@@ -362,10 +362,6 @@ def test_malformed_notes_are_refused(value: Any) -> None:
         decode(_entry.packb(value))
 
 
-def test_notes_of_another_version_are_left_alone() -> None:
-    assert decode(_entry.packb([0, 2, "whatever", {}])) is None
-
-
 def test_the_first_differing_entry_is_found() -> None:
     assert first_difference([(1, 5), (2, 6), (3, 7)], [(2, 6), (3, 8), (4, 1)]) == 3
     assert first_difference([(1, 5)], [(2, 5)]) == 0

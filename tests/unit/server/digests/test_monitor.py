@@ -151,7 +151,7 @@ def test_a_question_is_answered_from_what_is_known(tmp_path: Path) -> None:
         assert isinstance(wide, DigestReply) and [index for index, _ in wide.pairs] == [1, 2]
         assert isinstance(narrow, DigestReply) and len(narrow.commands) == 1
         assert unknown == DigestReply(50, 50, [], [])
-        node.in_loop(lambda: node.consensus().events.peer_message("3", b"\xc1"))
+        node.in_loop(lambda: node.consensus().events.note("3", b"\xc1"))
         assert not node.failures, "nonsense is ignored"
 
 

@@ -6,7 +6,7 @@ from zlib import crc32
 
 import pytest
 
-from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
+from pyraft_fast._base.limits import NOTE_BYTES_MAX
 from pyraft_fast._server.digests import ties
 from pyraft_fast._server.digests.peers import Peers, Stuck
 
@@ -69,4 +69,4 @@ def test_the_longest_testimony_fits_into_a_note() -> None:
     longest = witness("x")._replace(totals=[(2**62, 2**64 - 1)] * ties.ROWS_MAX)
     note, peers = Stuck().encode(longest), Peers(lambda: 0.0)
     peers.receive("2", note)
-    assert len(note) < DIGESTS_BYTES_MAX and peers.testimonies(["2"]) == {"2": longest}
+    assert len(note) < NOTE_BYTES_MAX and peers.testimonies(["2"]) == {"2": longest}

@@ -222,7 +222,7 @@ def test_the_leader_counts_for_all_and_a_fuller_node_for_the_leader(
 
         def tell(fill: MemoryStatus) -> None:
             note = encode(Program(2, {}, None, fill))
-            node.in_loop(lambda: node.consensus().events.peer_message("2", note))
+            node.in_loop(lambda: node.consensus().events.note("2", note))
 
         tell(MemoryStatus(True, 0))
         assert client.ask("SET a 1") == OOM

@@ -60,7 +60,7 @@ def all_differ(node: FakeNode, *odd: str, stuck: str = "23") -> None:
         receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
     for nid in stuck:
         note = Stuck().encode(ties.Testimony(index, index, 0, [], [(index, int(nid))], {}))
-        node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))
+        node.in_loop(lambda nid=nid, note=note: node.consensus().events.note(nid, note))
 
 
 def info(node: FakeNode) -> dict[str, Any]:

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.serialization import unpackb
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._consensus.membership.readiness import FRESH_SECONDS, PeerReadiness
 from pyraft_fast._ipc.readiness import KEEP_LEAD, Candidacy, ReadinessReport
-from pyraft_fast._server.digests import comparer as digests
 from tests.unit.server.fake import eventually, running, service
 
 
@@ -32,7 +32,7 @@ def test_a_report_lasts_until_the_member_falls_silent_or_reconnects() -> None:
     raft: Any = SimpleNamespace(ready=ready, fitness={}, ticks=0)
     peers, note = PeerReadiness(raft), ReadinessReport(True, 7).encode()
     for one in (note, Candidacy(False, 1000).encode(), KEEP_LEAD):
-        assert digests.decode(one) is None, "a node of an older release ignores it"
+        assert unpackb(one)[1] != 1, "an older release would take it for a note about digests"
     assert not peers.received("2", b"another note", 0.0)
     assert peers.received("2", note, 0.0) and peers.received("3", note, 2.0)
     peers.expire(FRESH_SECONDS + 1)

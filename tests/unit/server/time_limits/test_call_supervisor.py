@@ -124,7 +124,7 @@ def node(tmp_path, monkeypatch, request):
 
 def suspect(node, ran_ms=0):
     call = RunningCall("photos.add", 0, ran_ms, 1000, has_crashed=True)
-    node.in_loop(lambda: service(node).replica.machines.supervisor.receive("2", call.encode()))
+    node.in_loop(lambda: node.consensus().events.note("2", call.encode()))
 
 
 def test_python_code_is_interrupted_at_the_limit_and_undone(node):

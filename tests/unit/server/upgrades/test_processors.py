@@ -29,8 +29,8 @@ def test_another_processor_is_named_once(
 
     for module in announcer, versions:
         monkeypatch.setattr(module, "PROCESSOR", "x86_64")
-    one.receive("2", note)
-    one.receive("2", note)
+    one.receive_program("2", note)
+    one.receive_program("2", note)
     assert str(host.log_warn.call_args_list).count("node 2 runs on") == is_mix
     assert one.info()["processors"] == [theirs] * is_mix + ["x86_64"]
 

@@ -10,20 +10,18 @@ from collections.abc import Callable
 from itertools import count
 from typing import Annotated, Any, Final, NamedTuple
 
-from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
+from pyraft_fast._base.limits import NOTE_BYTES_MAX
 from pyraft_fast._base.serialization import convert, one_of
 from pyraft_fast._commands.notifications.channels import KINDS, Channels, Query
+from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._store.words import Reply
-from pyraft_fast.errors import ProtocolError
 from pyraft_fast.future import Future
 
-QUESTION, ANSWER = NOTES = 4, 5  # kinds of notes
-VERSION: Final = 2
 ANSWER_SECONDS: Final = 0.5
-PIECE_BYTES: Final = DIGESTS_BYTES_MAX - 64
+PIECE_BYTES: Final = NOTE_BYTES_MAX - 64
 PIECES_MAX: Final = 1024
-_PIECE: Final = tuple[int, object, int, int, bytes]  # kind, version, number, count, data
+_PIECE: Final = tuple[int, int, bytes]  # number, count, data
 _QUESTION: Final = tuple[int, Annotated[str, one_of(KINDS)], str, list[str] | None]
 
 
@@ -66,31 +64,22 @@ class Census:
         self._polls[number] = poll
         self._loop.call_later(ANSWER_SECONDS, self._finish, number)
         for nid in sorted(poll.missing):
-            self._send_pieces(nid, QUESTION, [number, *query])
+            self._send_pieces(nid, NoteKind.CENSUS_QUESTION, [number, *query])
         return poll.future
 
-    def receive(self, nid: str, note: bytes) -> bool:
-        """Take a note from another node; False if it is about something else."""
-        try:
-            kind, _, at, total, piece = convert(unpackb(note), _PIECE, "a note")
-            if kind not in NOTES:
-                return False
-            pieces = self._pieces.pop(nid, []) if at else []
-            if at == len(pieces) < PIECES_MAX:  # otherwise a piece was lost
-                self._pieces[nid] = [*pieces, piece]
-                if at + 1 == total:
-                    self._handle(nid, kind, unpackb(b"".join(self._pieces.pop(nid))))
-        except ProtocolError:
-            return False  # the next reader of notes takes it, or reports it
-        return True
-
-    def _handle(self, nid: str, kind: int, message: object) -> None:
-        if kind == QUESTION:
-            number, sort, pattern, names = convert(message, _QUESTION, "a question")
-            counts = self._channels.count(Query(sort, pattern, names))
-            self._send_pieces(nid, ANSWER, [number, counts])
+    def receive_question(self, nid: str, note: bytes) -> None:
+        """Take a piece of a question, and answer after the last one. Raises ProtocolError."""
+        if (message := self._assemble(nid, note)) is None:
             return
-        number, counts = convert(message, tuple[int, dict[str, int]], "an answer")
+        number, sort, pattern, names = convert(unpackb(message), _QUESTION, "a question")
+        counts = self._channels.count(Query(sort, pattern, names))
+        self._send_pieces(nid, NoteKind.CENSUS_ANSWER, [number, counts])
+
+    def receive_answer(self, nid: str, note: bytes) -> None:
+        """Take a piece of an answer. Raises ProtocolError."""
+        if (message := self._assemble(nid, note)) is None:
+            return
+        number, counts = convert(unpackb(message), tuple[int, dict[str, int]], "an answer")
         poll = self._polls.get(number)
         if poll is not None and nid in poll.missing:
             poll.missing.remove(nid)
@@ -98,12 +87,22 @@ class Census:
             if not poll.missing:
                 self._finish(number)
 
-    def _send_pieces(self, nid: str, kind: int, message: list[object]) -> None:
+    def _assemble(self, nid: str, note: bytes) -> bytes | None:
+        """Keep the piece in `note`, and return the whole message if it was the last."""
+        at, total, piece = convert(unpackb(note)[2:], _PIECE, "a note about subscribers")
+        pieces = self._pieces.pop(nid, []) if at else []
+        if at == len(pieces) < PIECES_MAX:  # otherwise a piece was lost
+            self._pieces[nid] = [*pieces, piece]
+            if at + 1 == total:
+                return b"".join(self._pieces.pop(nid))
+        return None
+
+    def _send_pieces(self, nid: str, kind: NoteKind, message: list[object]) -> None:
         data = packb(message)
         starts = range(0, len(data), PIECE_BYTES)
         for at, start in enumerate(starts):
             piece = data[start : start + PIECE_BYTES]
-            self._send(nid, packb([kind, VERSION, at, len(starts), piece]))
+            self._send(nid, packb([*kind, at, len(starts), piece]))
 
     def _finish(self, number: int) -> None:
         poll = self._polls.pop(number, None)
