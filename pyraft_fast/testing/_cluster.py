@@ -151,7 +151,7 @@ class Cluster:
         """
         versions = self.leader.node.machines.versions
         for words in versions.local_entries():
-            self.leader.replica.paths.proposer.write_ahead(words, SYSTEM_TARGET)
+            self.leader.front.proposer.write_ahead(words, SYSTEM_TARGET)
             self._settle()
 
     # Commands
@@ -268,8 +268,9 @@ class Cluster:
         # The leader finds expired items by polling, and polls do not run here. Switching its expiry
         # off and on makes it look at once.
         if due <= at:
-            self.leader.replica.memory.expiry.lead(False)
-            self.leader.replica.memory.expiry.lead(True)
+            expiry = self.leader.replica.memory.expiry
+            expiry.lead(False)
+            expiry.lead(True)
         self._settle()
         return True
 

@@ -32,12 +32,13 @@ def replay_log(
     group.timeline.running_thread = threading.get_ident()
     events = CallbackQueue(threading.RLock())  # nobody runs it, so a replay calls no callbacks
     fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base, events)
-    fresh.replica.agreement.versions.refresh()
+    versions = fresh.replica.agreement.versions
+    versions.refresh()
 
     # After `Cluster.upgrade`, the log builds on a snapshot, `base`. Loading that is a generator,
     # which we must run to its end.
-    for _ in fresh.replica.log.applier.load(entries.base.path) if entries.base.path else ():
+    for _ in fresh.applier.load(entries.base.path) if entries.base.path else ():
         continue
     for record in entries.records:
-        fresh.replica.log.applier.record(record)  # applies the entry
+        fresh.applier.record(record)  # applies the entry
     program.dismiss(fresh.node)  # or the program would go on adding new handlers to this node

@@ -13,7 +13,7 @@ is explained where that happens.
 The life of a replica
 ---------------------
 1. The constructor sets up all that is needed to apply entries. A replay (`_replay`) goes no
-   further, and feeds the entries to `replica.log.applier` itself.
+   further, and feeds the entries to `applier` itself.
 2. The cluster calls `begin`, which connects the node to the shared log.
 3. When the timeline next runs, the replica loads its checkpoint, and then calls `open`.
 4. For a restart, the cluster calls `abort`, builds a new replica, and stores it in `successor`.
@@ -140,7 +140,7 @@ class SimulatedCalls(EngineCalls):
             lambda node, words: function(),
             1,
             UNLIMITED,
-            replica.agreement.dispatch_table.failures,
+            self._replica.front.dispatch_table.failures,
         )
         command.read = True
 
@@ -295,18 +295,16 @@ class InProcessReplica(NodeService):
         # Report to the history: the effects of the logged commands that the applier runs, and the
         # exceptions of machines' writes and of reads. The recorder numbers the commands, and
         # continues after those that the checkpoint already includes.
-        replica, recorder = (
-            self.replica,
-            Recorder(node.store, history, where, saved.command_count, loop),
-        )
-        replica.log.applier.identify(number)
-        replica.log.applier.trace_with(Tracer(node.store, recorder))
-        replica.machines.driver.report_failures_with(history.failure)
-        replica.agreement.dispatch_table.wrap_read = partial(history.wrap_read, loop)
+        versions, driver = self.replica.agreement.versions, self.replica.machines.driver
+        recorder = Recorder(node.store, history, where, saved.command_count, loop)
+        self.applier.identify(number)
+        self.applier.trace_with(Tracer(node.store, recorder))
+        driver.report_failures_with(history.failure)
+        self.front.dispatch_table.wrap_read = partial(history.wrap_read, loop)
 
         # A real node refuses to replay a log through changed code. But a test may well patch a
         # variable that a handler reads.
-        replica.agreement.versions.chooser.set_lenient(True)
+        versions.chooser.set_lenient(True)
 
         # `is_driven` lets a leader run migrations in the background. `Cluster.upgrade` runs them
         # itself, so that they are complete when it returns.
@@ -348,15 +346,15 @@ class InProcessReplica(NodeService):
         flight and those not yet sent, and deliver these errors.
         """
         replica, error = self.replica, ClusterDown(f"node {self.number} was restarted")
+        expiry, roles = replica.memory.expiry, replica.cluster.roles
         self.state.begin_stop()
         self.timers.lead(False)
-        replica.memory.expiry.lead(False)
+        expiry.lead(False)
         self.node.machines.feed.end()
         self.waits.end_all(error)
-        replica.paths.proposer.drop_session(error)
-        replica.refuse_unsent(error)
+        replica.refuse_all(error, sent_error=error)
         replica.drop_consensus()
         replica.flush_replies()
 
         self.callbacks.notify_of_stop()
-        replica.cluster.roles.retire()
+        roles.retire()

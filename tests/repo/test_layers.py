@@ -326,6 +326,22 @@ def test_a_replica_knows_neither_its_front_nor_sockets() -> None:
         assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"
 
 
+def test_nobody_reaches_through_a_subsystem() -> None:
+    """`replica.log.applier` is fine. A bare `replica.log` is not, nor is a longer chain."""
+    folder = PACKAGE / "_server" / "replica"
+    subsystems = {path.stem for path in folder.glob("*.py") if "(Subsystem):" in path.read_text()}
+    assert "log" in subsystems
+    wrong = []
+    for path in {*PYTHON} - {*folder.glob("*.py")}:
+        nodes = [node for _, node in nodes_of([path]) if isinstance(node, ast.Attribute)]
+        following = {node.value: node for node in nodes}
+        for node in nodes:
+            is_subsystem = node.attr in subsystems and ast.unparse(node.value).endswith("replica")
+            if is_subsystem and (node not in following or following[node] in following):
+                wrong.append(f"{path}:{node.lineno}")
+    assert not wrong
+
+
 def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
     for path in (PACKAGE / "_raft").glob("*.py"):
         for name, line in imports(path):

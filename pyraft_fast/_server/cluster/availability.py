@@ -77,7 +77,7 @@ class Availability:
 
     def update_serving(self) -> None:
         """Serve if both the leader and the cluster's time are known."""
-        is_settled = self._clocks.is_settled and not self._versions.announcer.machines.is_switching
+        is_settled = self._clocks.is_settled and not self._versions.machines.is_switching
         self._read_queue.set_serving(self._roles.current.serving and is_settled)
         self._let_write()
 
@@ -135,7 +135,7 @@ class Availability:
             elif self._barrier is None:
                 self._barrier = Barrier(self._read_queue.linearizable)
                 self._barrier.future.add_serving_callback(self._barrier_passed)
-        may_answer = self.is_current or not self._versions.announcer.mine.offers
+        may_answer = self.is_current or not self._versions.offers
         is_too_old = self._store.level < LEVEL_MIN
         self._proposer.explain_holds(self._versions.negotiator.why_too_old if serving else str)
         self._proposer.set_serving(

@@ -18,8 +18,9 @@ from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._legacy.rules import AGREEMENTS
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.upgrades.announcer import Announcer
+from pyraft_fast._server.upgrades.negotiator import Negotiator
 from pyraft_fast._server.upgrades.peers import REPORT_SECONDS
-from pyraft_fast._server.upgrades.versions import Versions
 
 TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
 MOVED_MS: Final = 250  # a shift that is further off is corrected
@@ -49,7 +50,8 @@ class Clocks:
         host: Host,
         loop: asyncio.AbstractEventLoop,
         link: Link,
-        versions: Versions,
+        announcer: Announcer,
+        negotiator: Negotiator,
         on_settled: Callable[[], None],
         system: System = OS,
     ) -> None:
@@ -57,7 +59,8 @@ class Clocks:
         self._host = host
         self._loop = loop
         self._link = link
-        self._versions = versions
+        self._announcer = announcer
+        self._negotiator = negotiator
         self._on_settled = on_settled
         self.is_settled = False
         self.shift_ms: int | None = None  # of this host, as consensus last said
@@ -122,7 +125,7 @@ class Clocks:
             return
         before, self.shift_ms = self.shift_ms, status["clock_shift_ms"]
         if before is not None and abs(self.shift_ms - before) > MOVED_MS:
-            self._versions.announcer.announce()
+            self._announcer.announce()
         self._steady_to_log_ms = status["clock_ms"] - status["steady_ms"]
         self._is_sure = status["clock_is_sure"]
         if not self._follows_wall:
@@ -153,7 +156,7 @@ class Clocks:
             self._differs_since = None
         elif self._is_confirmed(majority, self.shift_ms):
             self._differs_since = None
-            self._versions.negotiator.propose_shift(majority)
+            self._negotiator.propose_shift(majority)
 
     def _is_confirmed(self, majority: int, own: int) -> bool:
         """Whether a majority still has this shift, in reports that came after it was first seen.
@@ -172,7 +175,7 @@ class Clocks:
         Example: in a new cluster, node 1 leads and sets the log's clock. Nodes 2 and 3 have just
         reported that their wall clocks are 57 years ahead of it.
         """
-        others = self._versions.announcer.peers.shifts(since)
+        others = self._announcer.peers.shifts(since)
         if not self._is_sure:
             return others
         latest = self._host.store.shift_ms + UNSET_MS

@@ -212,7 +212,7 @@ class Engine:
         machine's timer that calls `shutdown` would run on each new leader, and stop them all.
         """
         if self.thread.service is not None and self.thread.in_loop():
-            self.thread.service.replica.machines.supervisor.shutdown_asked()
+            self.thread.service.supervisor.shutdown_asked()
 
     def stop_with_all(self) -> None:
         """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""

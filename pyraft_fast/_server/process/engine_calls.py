@@ -181,11 +181,11 @@ class EngineCalls:
                 return future
 
         if service is not None and level is not None:
-            call.read_mode = service.replica.paths.read_queue.mode_for(level)
+            call.read_mode = service.front.read_queue.mode_for(level)
         is_delegated = (
             service is not None
             and self._thread.loop is not None
-            and service.replica.paths.proposer.is_delegated
+            and service.front.proposer.is_delegated
         )
         # `send_direct` knows only the commands of target 0. And the queue must be empty, or this
         # write would overtake calls that the serving thread has yet to see.
@@ -222,9 +222,7 @@ class EngineCalls:
         """
         # For an unknown name this is None, and the gate supplies the error.
         command: Any = (
-            service.replica.agreement.dispatch_table.find_at(call.target, call.words[0])
-            if call.words
-            else None
+            service.front.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
         )
         # `whole` is the command itself or, for one such as BLPOP, its attempt without blocking. The
         # verdict is None if the command may run.
@@ -282,17 +280,17 @@ class EngineCalls:
         # These calls are collected already, and another turn would cost a system call and perhaps a
         # wait for the GIL. So we send them ourselves with `end_turn`, unless `take_turn` returns
         # False because that is scheduled anyway.
-        replica = service.replica
-        sends, asks = replica.paths.proposer.take_turn(), replica.paths.read_queue.take_turn()
+        proposer, read_queue = service.front.proposer, service.front.read_queue
+        sends, asks = proposer.take_turn(), read_queue.take_turn()
         try:
             for _ in range(min(len(calls), CALLS_PER_TURN)):
                 service.call(calls.popleft())
-            replica.flush_replies()
+            service.replica.flush_replies()
         finally:
             if sends:
-                replica.paths.proposer.end_turn()
+                proposer.end_turn()
             if asks:
-                replica.paths.read_queue.end_turn()
+                read_queue.end_turn()
 
         if calls and self._thread.loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
@@ -352,10 +350,7 @@ class EngineCalls:
             # may keep `is_settling` true, so that counts only shortly after the start.
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
-            if (
-                age < SETTLE_SECONDS_MAX
-                and service.replica.agreement.versions.negotiator.is_settling()
-            ):
+            if age < SETTLE_SECONDS_MAX and service.replica.agreement.is_settling():
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             elif indexing and self._indexed is not service:  # only a starting node waits for that
                 future.set(TryAgain(indexing))
@@ -393,7 +388,7 @@ class EngineCalls:
         def begin(pending: PendingRead, service: NodeService) -> None:
             nonlocal command
             if command is None:
-                failures = service.replica.agreement.dispatch_table.failures
+                failures = service.front.dispatch_table.failures
                 command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, failures)
                 command.read = True
             waiting = service.waits.begin(command, [name], 0)

@@ -65,18 +65,19 @@ class OperatorRequests:
     def read_outcomes(self, first: int, last: int) -> Future:
         """Read the digests of what handlers and scripts did in the entries `first` to `last`."""
         future = Future(("outcomes",))
-        return self._calls.in_loop_soon(
-            future, lambda service: future.set(service.replica.checks.outcomes.export(first, last))
-        )
+
+        def read(service: NodeService) -> None:
+            outcomes = service.replica.checks.outcomes
+            future.set(outcomes.export(first, last))
+
+        return self._calls.in_loop_soon(future, read)
 
     def survey_remains(self) -> Future:
         """Find the state that may quote deleted data; see `Purge.survey`."""
         future = Future(("purge",))
 
         def survey(service: NodeService) -> None:
-            host, machines = service.host, service.replica.agreement.versions.announcer.machines
-            with host.data_lock:
-                timer_counts = machines.timer_counts()
+            timer_counts = service.replica.agreement.timer_counts()
             service.saving.purge.survey(future, service.front.dispatch_table.router, timer_counts)
 
         return self._calls.in_loop_soon(future, survey)

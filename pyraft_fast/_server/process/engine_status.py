@@ -97,7 +97,7 @@ class EngineStatus:
         if (info := self._reported()) is not None:
             return int(info.get("index", 0))
         service = self._thread.service
-        return service.replica.log.applier.index if service is not None else 0
+        return service.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
@@ -111,7 +111,7 @@ class EngineStatus:
     def members(self) -> Members:
         """The membership as of the last entry applied in this process, even if `remote` is set."""
         service = self._thread.service
-        return service.replica.log.applier.members if service is not None else NOBODY
+        return service.applier.members if service is not None else NOBODY
 
     def cluster(self) -> int:
         """The id of the cluster whose changes `node.changes` reports, or 0 if not known yet."""
@@ -127,11 +127,8 @@ class EngineStatus:
     @property
     def hung(self) -> str:
         """Describe the write in which the serving thread is stuck, or return ""."""
-        return (
-            ""
-            if self._thread.service is None
-            else self._thread.service.replica.machines.watchdog.write_watch.hung
-        )
+        service = self._thread.service
+        return service.replica.machines.hung if service is not None else ""
 
     def info(self) -> dict[str, Any]:
         """The fields for INFO; see `_commands.admin.info`."""

@@ -37,12 +37,7 @@ from pyraft_fast._server.groups.interface import (
     group_logs,
 )
 from pyraft_fast._server.process.restored_machines import TASK_LOCK
-from pyraft_fast._server.replica.agreement import AgreementSubsystem
-from pyraft_fast._server.replica.cluster import ClusterSubsystem
-from pyraft_fast._server.replica.log import LogSubsystem
-from pyraft_fast._server.replica.memory import MemorySubsystem
-from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ConfigError, RaftException
@@ -61,25 +56,15 @@ class GroupOwner(Protocol):
 class GroupNode(LocalNode):
     """This node's group, as the code for several groups sees it. Loop thread only."""
 
-    def __init__(
-        self,
-        context: Context,
-        agreement: AgreementSubsystem,
-        log: LogSubsystem,
-        cluster: ClusterSubsystem,
-        memory: MemorySubsystem,
-        readiness: Readiness,
-        front: Front,
-        waits: Waits,
-        owner: GroupOwner,
-    ) -> None:
+    def __init__(self, replica: Replica, front: Front, waits: Waits, owner: GroupOwner) -> None:
+        context = replica.context
         host = cast(NodeParts, context.host)
-        super().__init__(host, context.settings, context.loop, agreement.dispatch_table.router)
+        super().__init__(host, context.settings, context.loop, front.dispatch_table.router)
         self.agent: Agent | None = None
-        self._link, self._state = context.link, context.state
-        self._agreement, self._log, self._limit = agreement, log, memory.limit
-        self._roles, self._availability = cluster.roles, cluster.availability
-        self._readiness, self._owner = readiness, owner
+        self._link, self._state = replica.link, replica.state
+        self._limit = replica.memory.limit
+        self._roles, self._availability = replica.cluster.roles, replica.cluster.availability
+        self._readiness, self._owner = replica.readiness, owner
         self._front, self._gate, self._waits = front, front.gate, waits
         # Whether `_changed` has seen this group join, and has seen it be a group at all. They make
         # sure that we check the early clients once, and announce the change once.
@@ -257,7 +242,7 @@ class GroupNode(LocalNode):
 
     def members(self) -> list[dict[str, Any]]:
         peers = {peer.get("nid"): peer for peer in self._owner.status.get("peers", [])}
-        members = self._log.applier.members.members
+        members = self._front.members().members
         return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
 
     def why_not_ready(self) -> str:
@@ -268,7 +253,7 @@ class GroupNode(LocalNode):
 
     def write(self, words: Words, target: int) -> Future:
         """Propose a write on behalf of a command that the gate has admitted before."""
-        command = self._agreement.dispatch_table.find_at(target, words[0])
+        command = self._front.dispatch_table.find_at(target, words[0])
         if command is None or not command.write:
             raise unknown_command(words)
         call = Call(words, target, Future(words))

@@ -26,10 +26,9 @@ PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "que
 
 def known_members(service: NodeService) -> list[MemberInfo]:
     """List the members. A removed node leaves itself out, although its own log still lists it."""
-    replica = service.replica
-    is_out = replica.role.role == REMOVED
+    is_out = service.replica.role.role == REMOVED
     nid = service.settings.nid
-    return [m for m in replica.log.applier.members.members if not (is_out and m.nid == nid)]
+    return [m for m in service.applier.members.members if not (is_out and m.nid == nid)]
 
 
 def members_of(service: NodeService) -> list[dict[str, object]]:
@@ -77,10 +76,9 @@ def _displayed_role(role: str, nid: str, members: list[MemberInfo]) -> str:
 
 
 def _statistics(service: NodeService) -> dict[str, object]:
-    """Return statistics of clients, commands, memory and timers. `command_stats` is not a copy."""
-    replica, stats = service.replica, service.front.stats
+    """Return statistics of clients, commands and timers."""
+    stats = service.front.stats
     return {
-        **replica.memory.limit.info(),
         "waiting_clients": service.waits.count_parked(),
         "connections_total": stats.connections,
         "connections_rejected": stats.rejected,
@@ -91,9 +89,6 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "connected_clients": len(service.front.clients),
         "clients_max": service.front.clients_max,
         "evicted_clients": stats.evicted,
-        "command_stats": replica.agreement.dispatch_table.command_stats,
-        "stage_times": {**replica.machines.driver.times},  # of machines' writes, by command
-        "other_stats": (replica.agreement.dispatch_table.unknown, replica.paths.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
@@ -107,35 +102,23 @@ def _files_refused(service: NodeService) -> list[str]:
 
 def _writes_refused(service: NodeService) -> str:
     """Return why this node refuses writes although it may serve reads, or "" if it does not."""
-    gate, fill = service.front.gate, service.replica.memory.limit.fill
+    gate = service.front.gate
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
 
     # While the leader evicts keys, writes only wait. They count as refused once one has waited
     # in vain.
     if gate.is_full and (gate.is_eviction_late or not gate.is_making_room):
-        whose = "its" if fill.is_full else "the leader's"
+        whose = "its" if service.replica.memory.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
     if gate.paused_until > gate.clock():
         return "clients are paused; CLIENT UNPAUSE ends that"
     return ""
 
 
-def _snapshots(service: NodeService) -> dict[str, object]:
-    writer = service.saving.writer
-    transfers = [*service.status.get("sending", []), service.status.get("receiving")]
-    return {
-        "transfers": "; ".join(filter(None, transfers)),
-        **service.status.get("history", {}),
-        "saving": writer.busy,
-        "last_save_seconds": service.saving.seconds,
-        "start_seconds": service.born_seconds,
-        "last_save_ok": not writer.last_error,
-        # As in Redis, -1 means that there has been no snapshot yet.
-        "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
-        "forks": writer.forks,
-        "last_fork_us": writer.last_fork_us,
-    }
+def _transfers(status: dict[str, Any]) -> str:
+    """Describe the snapshots that are on their way to or from this node."""
+    return "; ".join(filter(None, [*status.get("sending", []), status.get("receiving")]))
 
 
 def gather_cluster(service: NodeService | None) -> dict[str, Any]:
@@ -151,7 +134,7 @@ def gather_cluster(service: NodeService | None) -> dict[str, Any]:
         "process_id": os.getpid(),
         "state": LETTERS.get(role.role, "c"),
         "term": role.term,
-        "index": service.replica.log.applier.index,
+        "index": service.applier.index,
         "snapshot_index": service.saving.index,
         "leader_nid": role.leader_nid,
         "leader_addr": role.leader_addr,
@@ -181,30 +164,25 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     replica, consensus = service.replica, service.link.process
     role, status = _role(service), service.status
     wal, members = dict(status.get("wal", {})), known_members(service)
+    found.update(replica.info())
     found.update(
         # Redis' run id has 40 hex digits. Ours changes with the process id or the incarnation, so
         # it survives a restart with the same files and pid, as in a container.
-        run_id=f"{replica.log.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        run_id=f"{service.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         # Consensus reports the id at its start, in the log and in its status. Each source is 0
         # until we have had the id from it.
-        cluster=service.link.cluster
-        or replica.log.applier.members.cluster
-        or status.get("cluster", 0),
-        incarnation=replica.log.applier.incarnation,
+        cluster=service.link.cluster or service.applier.members.cluster or status.get("cluster", 0),
+        start_seconds=service.born_seconds,
         uptime_seconds=int(service.system.monotonic() - service.born),
-        handlers_failed=sum(replica.agreement.dispatch_table.failures.values()),
-        # Commands that have hung or crashed a node, and whose calls are now tried in a fork first.
-        commands_isolated=replica.machines.supervisor.suspects.guilty_commands(),
-        leader_busy_with=replica.machines.supervisor.suspects.slow_call_on(role.leader_nid),
-        callbacks_failed=replica.cluster.events.callbacks.failures,
+        leader_busy_with=service.supervisor.suspects.slow_call_on(role.leader_nid),
         # The replay after a start or a snapshot counts as loading, but a later lag does not.
         loading=service.front.gate.loading
         or (service.readiness.is_replaying and not service.availability.is_current),
-        **_snapshots(service),
-        log_commands=replica.log.applier.commands,
+        transfers=_transfers(status),
+        **status.get("history", {}),
         role=_displayed_role(role.role, settings.nid, members),
         # We may have applied entries that were committed after the last status.
-        commit_index=max(replica.log.applier.index, int(status.get("commit", 0) or 0)),
+        commit_index=max(service.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         serving=role.serving,
         leaderless_seconds=_leaderless_seconds(service),
@@ -221,11 +199,6 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         files_refused=", ".join(_files_refused(service)),
         consensus_pid=consensus.pid if consensus is not None else 0,
         consensus_restarts=service.link.restarts.total,
-        **{f"reads_{level}": count for level, count in replica.paths.read_queue.reads.items()},
-        pending_batches=replica.paths.proposer.pending_batches,
-        **replica.checks.monitor.info(),
-        **replica.agreement.versions.info(),
-        clock_off_ms=replica.cluster.clocks.off_ms,
         **service.readiness.info(),
         drill=int(service.settings.drill),
         machines_stranded=", ".join(service.grouping.stranded_machines()),

@@ -24,6 +24,7 @@ from pyraft_fast._commands.acl.renames import translate
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_stopping_all
+from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.connections.connection import Connection, Fanout
 from pyraft_fast._server.clients.features import connection_commands
@@ -52,7 +53,6 @@ from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
-from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
@@ -112,89 +112,35 @@ class NodeService:
             system=system,
             make_snapshot_writer=system.make_snapshot_writer,
         )
+        # The replica's parts that the process works with.
         self.state = replica.state
         self.link = replica.link
+        self.readiness = replica.readiness
         self.availability = replica.cluster.availability
+        self.applier = replica.log.applier
         self.saving = replica.log.saving
+        self.supervisor = replica.machines.supervisor
         self._sweep_soon = replica.context.sweep_soon  # schedules the check for timeouts
 
-        # A command such as CLIENT KILL may reach another node through a load balancer, and its id
-        # must not match a client there. So each start counts client ids from a random number. They
-        # stay below 2^53, so that JavaScript and Lua can hold them exactly.
-        last_id = system.new_rng().randrange(2**50, 2**52)
-        renames = host.store.databases.users.renames
-        front = self.front = Front(
-            loop,
-            replica.agreement.dispatch_table,
-            replica.paths.reader,
-            flush_soon=replica.turn.flush_soon,
-            members=self._members,
-            last_id=last_id,
-            translate=partial(translate, renames) if renames else None,
-        )
-        self.direct = DirectReads(front, replica.agreement.dispatch_table, replica.state)
-        self.readiness = Readiness(
-            replica.context,
-            replica.agreement,
-            replica.checks,
-            replica.paths,
-            replica.log,
-            replica.cluster,
-            replica.memory,
-        )
-        self.timers = TimerDriver(
-            host,
-            loop,
-            replica.agreement.versions.announcer.machines,
-            submit=lambda words, answer: self.call(Call(words, 0, answer)),
-            log_time_ms=replica.cluster.clocks.now_ms,
-            on_round=replica.paths.pipeline.timer_round_began,
-            may_run=not settings.drill,
-        )
-        # Users are replicated, so a node knows them only once it has caught up. Until then, this
-        # limits what clients may do, and checks logins against a copy of the users in a file.
+        front = self.front = self._make_front()
+        self.direct = DirectReads(front, front.dispatch_table, self.state)
+        self.timers = self._make_timers()
         self.startup_access = StartupAccess(
             replica.context,
-            replica.cluster,
-            replica.log.applier,
-            replica.agreement.stall,
+            replica.cluster.standing,
+            self.availability,
+            self.applier,
             self.readiness,
         )
-
         self.waits = Waits(loop, front)
-        replica.agreement.dispatch_table.attach_waits(self.waits)
-        front.slow_log.choose(settings)
-        front.slow_log.date_with(self._time_of_command)
-        front.limit_clients(settings)
-        self._watching = ClientWatches(front, replica.log)
-        stranger = partial(refuse_stranger, settings)
+        front.dispatch_table.attach_waits(self.waits)
+        self._watching = ClientWatches(front, self.applier, replica.log.runs_replicated)
         self._permissions = Permissions(
-            front, self.startup_access, replica.log.applier, refuse_stranger=stranger
+            front, self.startup_access, self.applier, partial(refuse_stranger, settings)
         )
-        self.grouping = GroupNode(
-            replica.context,
-            replica.agreement,
-            replica.log,
-            replica.cluster,
-            replica.memory,
-            self.readiness,
-            front,
-            self.waits,
-            owner=self,
-        )
-
-        # Handlers reach the clients and the log through these hooks on the store.
-        store = host.store
-        store.databases.users.attach_log(
-            propose=self.grouping.share, catch_up=replica.paths.reader.catch_up
-        )
-        store.channels.attach_broadcaster(Fanout(front, replica.log.applier))
-        tracking = TrackingTable(front, replica.log.applier, switched=store.changes.switched)
-        store.changes.attach_node(tracking=tracking, share=self._share)
-        has_clients = partial(shared_settings.has_sentinel_clients, store)
-        self.sentinel_events = SentinelEvents(
-            store.channels, host.nid, settings.sentinel_name, has_clients
-        )
+        self.grouping = GroupNode(replica, front, self.waits, owner=self)
+        self._attach_to_store()
+        self.sentinel_events = self._make_sentinel_events()
 
         self._is_removed = False
         self._outage = Outage(host, settings, send_away=self._send_away)
@@ -208,6 +154,59 @@ class NodeService:
         self._process_port: ProcessPort | None = None
         self._stop: ShutdownSequence | None = None
 
+    def _make_front(self) -> Front:
+        # A command such as CLIENT KILL may reach another node through a load balancer, and its id
+        # must not match a client there. So each start counts client ids from a random number. They
+        # stay below 2^53, so that JavaScript and Lua can hold them exactly.
+        last_id = self.system.new_rng().randrange(2**50, 2**52)
+        renames = self.host.store.databases.users.renames
+        front = Front(
+            self.loop,
+            self.replica.agreement.dispatch_table,
+            self.replica.paths.reader,
+            flush_soon=self.replica.turn.flush_soon,
+            members=self._members,
+            last_id=last_id,
+            translate=partial(translate, renames) if renames else None,
+        )
+        front.slow_log.choose(self.settings)
+        front.slow_log.date_with(self._time_of_command)
+        front.limit_clients(self.settings)
+        return front
+
+    def _make_timers(self) -> TimerDriver:
+        clocks, pipeline = self.replica.cluster.clocks, self.replica.paths.pipeline
+        return TimerDriver(
+            self.host,
+            self.loop,
+            self.replica.agreement.machines,
+            submit=lambda words, answer: self.call(Call(words, 0, answer)),
+            log_time_ms=clocks.now_ms,
+            on_round=pipeline.timer_round_began,
+            may_run=not self.settings.drill,
+        )
+
+    def _attach_to_store(self) -> None:
+        """Set the hooks through which handlers reach the clients and the log."""
+        store, front = self.host.store, self.front
+        store.databases.users.attach_log(
+            propose=self.grouping.share, catch_up=front.reader.catch_up
+        )
+        store.channels.attach_broadcaster(Fanout(front, self.applier))
+        tracking = TrackingTable(front, self.applier, switched=store.changes.switched)
+        store.changes.attach_node(tracking=tracking, share=self._share)
+
+    def _make_sentinel_events(self) -> SentinelEvents:
+        store, name = self.host.store, self.settings.sentinel_name
+        has_clients = partial(shared_settings.has_sentinel_clients, store)
+        return SentinelEvents(store.channels, self.host.nid, name, has_clients)
+
+    def replay_with(self, applier: Applier) -> None:
+        """Let commands find the applier of a tool that feeds the log to a node without a loop."""
+        self.applier = applier
+        self.replica.log.replay_with(applier)
+        self._watching.replay_with(applier)
+
     def start(
         self,
         listener: socket.socket,
@@ -220,17 +219,17 @@ class NodeService:
         self._process_port = process_port
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
-        loop.run_first(self.replica.paths.output.send)  # since any callback may be slow
+        loop.run_first(self.front.output.send)  # since any callback may be slow
         self.replica.begin()
 
     def _members(self) -> Members:
         """The applied membership. A restarted node knows its cluster before it has applied one."""
-        members = self.replica.log.applier.members
+        members = self.applier.members
         return members._replace(cluster=self.link.cluster or members.cluster)
 
     def _time_of_command(self) -> float:
         """A command that is replayed keeps the time at which it first ran."""
-        if self.replica.log.applier.applying and not self.availability.is_current:
+        if self.applier.applying and not self.availability.is_current:
             return time_of_entry(self.host.store)
         return self.system.wall_ms() / 1000
 
@@ -358,7 +357,7 @@ class NodeService:
         out = "this node was removed from the cluster"
         # Apply the committed entries that are still in the ring. The removal may be among them.
         replica.apply_remaining()
-        is_applied = replica.log.applier.incarnation in replica.log.applier.members.removed
+        is_applied = self.applier.incarnation in self.applier.members.removed
 
         self._is_removed = not self._is_removed
         if not self._is_removed:
@@ -371,8 +370,7 @@ class NodeService:
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
         self.front.gate.close(error)
-        replica.paths.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
-        replica.refuse_unsent(error)
+        replica.refuse_all(error, sent_error=error if is_applied else sent)
         # A blocking command such as BLPOP may have had a write in flight. Deliver that write's own
         # error first, which may be UNCERTAIN, and only then end the remaining waits.
         replica.flush_replies()
@@ -413,11 +411,7 @@ class NodeService:
     def handling(self) -> bool:
         """Whether a handler is running. Commands from this thread then come from that handler."""
         # These stand for a write, an admin command and a read.
-        return (
-            self.replica.log.applier.applying
-            or self.front.reader.alone
-            or self.front.reader.reading
-        )
+        return self.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def is_in_programs_callback(self) -> bool:
         """Whether the loop is running a task or callback that a handler has left on it."""
@@ -456,13 +450,13 @@ class NodeService:
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. Returns None if they can be changed only here for now."""
         # Only an admin command (`alone`) may propose a write of its own.
-        if not (self.replica.paths.reader.alone and self.availability.is_current):
+        if not (self.front.reader.alone and self.availability.is_current):
             return None
         return self.grouping.share([shared_settings.SHARE, values])
 
     def retire_machines(self) -> None:
         """Become what `--group` would have made this node, since only group 0 runs machines."""
-        self.replica.agreement.versions.announcer.retire_machines()
+        self.replica.agreement.retire_machines()
         self.timers.retire()
         # The program may have called a machine already. Such calls wait until the node has caught
         # up, so none has run yet.
@@ -483,9 +477,7 @@ class NodeService:
         self.replica.second_passed(self.status.get("peers", []))
         is_serving = self.replica.role.serving and self.availability.is_current
         # A follower runs timers that are overdue, unless the leader has just said that it is busy.
-        self.timers.second_passed(
-            is_serving and not self.replica.machines.leader_watch.was_leader_busy
-        )
+        self.timers.second_passed(is_serving and not self.replica.machines.was_leader_busy)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.startup_access.save()
@@ -498,10 +490,8 @@ class NodeService:
     def _status_received(self, status: dict[str, Any]) -> None:
         self.status = status
         self._note_leader()
-        self.readiness.second_passed(status)
-        self.replica.cluster.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
-        self.sentinel_events.update_members(self.replica.log.applier.members.members)
-        self.replica.cluster.events.peers_reported(status.get("peers", []))
+        self.replica.status_received(status)
+        self.sentinel_events.update_members(self.applier.members.members)
         self.sentinel_events.update_status(status.get("peers", []))
 
     def stop_with_all(self) -> None:
@@ -515,9 +505,7 @@ class NodeService:
             self.startup_access.save()
             self.is_cluster_stopping = self.is_cluster_stopping or is_stopping_all()
             self._stop = ShutdownSequence(
-                self.replica.context,
                 self.replica,
-                self.replica.log,
                 self.front,
                 self.ports,
                 self.grouping,

@@ -63,7 +63,7 @@ class ServingThread:
         service = self.service
         if service is None or not self.in_loop():
             return independent_random(OS.new_seed())
-        return service.replica.log.applier.rng
+        return service.applier.rng
 
     def open_loop(self) -> Any:
         """Make the `ServingLoop` for the next service."""
@@ -105,8 +105,9 @@ class ServingThread:
         # callbacks.
         self._host.store.tracker.reserve(service.is_in_programs_callback, self._host.data_lock)
 
+        watchdog = service.replica.machines.watchdog
         try:
-            service.replica.machines.watchdog.start()
+            watchdog.start()
             while not service.stopped.done():
                 try:
                     loop.run_forever()
@@ -116,7 +117,7 @@ class ServingThread:
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
-            service.replica.machines.watchdog.stop()
+            watchdog.stop()
             asyncio.set_event_loop(None)
             loop.close()
             self._host.store.tracker.reserve(None)
@@ -134,6 +135,6 @@ class ServingThread:
             self.ident = 0
         if self.service is not None:
             self.service.front.release_sockets()
-            self.service.replica.machines.supervisor.forked()
+            self.service.supervisor.forked()
             if not self.in_direct_read():
                 self.service.direct.forget_running_read()  # another thread's ends with the fork

@@ -19,15 +19,13 @@ unsent writes can be refused as not executed.
 """
 
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
-from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.sockets.ports import Ports
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.groups import GroupNode
-from pyraft_fast._server.replica.log import LogSubsystem
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
 
@@ -44,33 +42,21 @@ def refusal() -> TryAgain:
     return TryAgain("the node is stopping; the command was not executed")
 
 
-class StoppingReplica(Protocol):
-    """The replica's own steps of a shutdown."""
-
-    @property
-    def role(self) -> RoleStatus: ...
-    def refuse_rest(self, error: RaftException) -> None: ...
-    def begin_leaving(self) -> None: ...
-    def apply_remaining(self) -> None: ...
-    def retire(self, error: RaftException) -> None: ...
-
-
 class ShutdownSequence:
     """The shutdown of one service, which ends by setting `stopped`. Loop thread only."""
 
     def __init__(
         self,
-        context: Context,
-        replica: StoppingReplica,
-        log: LogSubsystem,
+        replica: Replica,
         front: Front,
         ports: Ports | None,
         grouping: GroupNode,
         is_cluster_stopping: Callable[[], bool],
         stopped: Future,
     ) -> None:
-        self._loop, self._link, self._state = context.loop, context.link, context.state
-        self._replica, self._log = replica, log
+        self._loop, self._link, self._state = front.loop, replica.link, replica.state
+        self._replica = replica
+        self._applier, self._saving = replica.log.applier, replica.log.saving
         self._front, self._ports, self._grouping = front, ports, grouping
         self._is_cluster_stopping = is_cluster_stopping
         self._stopped = stopped
@@ -84,7 +70,7 @@ class ShutdownSequence:
         """Call once the gate is closed. It takes about `seconds`, apart from the last snapshot."""
         now = self._loop.time()
         self._until = now + seconds - LEAVE_SECONDS_MAX
-        self._seen = self._log.applier.index, now
+        self._seen = self._applier.index, now
         self._finish()
 
     # Finish
@@ -107,7 +93,7 @@ class ShutdownSequence:
 
     def _is_finished(self) -> bool:
         """Whether all commands are answered, and no other node needs this one for a majority."""
-        now, index = self._loop.time(), self._log.applier.index
+        now, index = self._loop.time(), self._applier.index
         if index != self._seen[0]:
             self._seen = index, now
         # If all nodes stop, new entries show that the others are still committing their last
@@ -150,20 +136,18 @@ class ShutdownSequence:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
         # If consensus has exited meanwhile, `over` has run and has stopped the snapshot writer.
         self.writes_last_snapshot = (
-            self._log.needs_last_snapshot() and self._link.process is not None
+            self._replica.log.needs_last_snapshot() and self._link.process is not None
         )
         if not self.writes_last_snapshot:
             self._end()
-        elif (
-            self._log.saving.writer.busy
-        ):  # that snapshot may lack the last entries, so ask again then
+        elif self._saving.writer.busy:  # that snapshot may lack the last entries, so ask again then
             self._loop.call_later(POLL_SECONDS, self._write_last)
         else:
             future = Future(("snapshot",))
             future.add_serving_callback(lambda _: self._loop.call_soon(self._end))
 
             # The future is set even if the snapshot fails. None asks for no copy of the file.
-            self._log.saving.write([(future, None)])
+            self._saving.write([(future, None)])
 
     # End
 

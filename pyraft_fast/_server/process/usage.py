@@ -57,7 +57,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     # whether this one is ready.
     service.readiness.report()
 
-    replica, writer, ports = service.replica, service.saving.writer, service.ports
+    replica, ports = service.replica, service.ports
     # Copy the workers first, because another thread of the program may add one.
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
     if "voters" in service.status and not service.availability.is_current:
@@ -75,26 +75,15 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
             for store in host.store.databases.selectable()
             if store.data or not store.number
         },
-        commits=replica.paths.proposer.flow.commits,  # times from sending writes to applying them
-        rounds=replica.paths.read_queue.round_times,  # times to confirm that reads are fresh
-        written_total=replica.log.applier.commands_total,
-        snapshot_bytes=writer.last_bytes,
-        snapshot_took_seconds=writer.last_seconds,
-        snapshot_failures=writer.failures,
+        **replica.figures(),
         services={service.name: _facts_of(service) for service in settings.services},
         program_commands=[spec.name for spec in specs],
-        commands_with_secrets=_with_secrets(
-            specs, replica.agreement.dispatch_table.executor.secrets
-        ),
+        commands_with_secrets=_with_secrets(specs, service.front.dispatch_table.executor.secrets),
         write_commands=_writes_among(found["command_stats"], host.worker_map[0].table),
         members_down=down,
         members_awaited=awaited,
         is_catching_up=_is_catching_up(service, found),
         cards=replica.cards.known(down),
-        # The nodes have yet to agree on some handler, or ours lacks an agreed version (`foreign`).
-        is_settling=replica.agreement.versions.negotiator.is_settling()
-        or bool(replica.agreement.versions.chooser.foreign),
-        recent=sorted(replica.cluster.events.recent, key=lambda event: event[0]),
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),

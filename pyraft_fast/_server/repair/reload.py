@@ -168,7 +168,7 @@ class Reload:
         It can if it has finished the entry, or if it has not begun it and has some version of the
         handler. An entry that is half applied can be neither finished nor run again.
         """
-        offers = self._versions.announcer.mine.offers
+        offers = self._versions.offers
         return error.is_applied or (not error.is_begun and error.name in offers)
 
     def _choose(self, error: CannotApply, stuck: dict[str, Stuck]) -> None:

@@ -327,7 +327,7 @@ class Repair:
 
     def _is_offered(self, name: str) -> bool:
         """Whether the program has a write of this name, in any of its handler tables."""
-        return has_command(self._versions.announcer.mine.offers, name)
+        return has_command(self._versions.offers, name)
 
     def _culprit(self) -> str:
         """Return the handler or script that differed first, or "" if there is none to suspend.
@@ -342,7 +342,7 @@ class Repair:
         if first.startswith(FULL_CHECK):
             return FULL_CHECK
         if self._is_offered(first):
-            return "" if versions.announcer.machines.machine_of(first) else first
+            return "" if versions.machines.machine_of(first) else first
 
         # An entry that is digested in full lists a script twice: as "eval", and after all other
         # commands by its SHA-1. So the name that we need may not be the first.

@@ -10,6 +10,10 @@ names what it needs in its `...Owner` protocol, and hears of rare events by over
 `Subsystem`. For example, to do something when the node loses the leadership, extend `role_changed`
 in the subsystem that has the part.
 
+Code outside this package asks a subsystem, as in `replica.agreement.is_settling()`, or is given the
+part that it works with. It never goes through a subsystem and on into a part, and
+tests/repo/test_layers.py checks that.
+
 `turn` does the work for every entry, `sweeper` fails overdue commands, and `housekeeping` looks
 after the data in the background. `readiness` says whether the node should get clients.
 

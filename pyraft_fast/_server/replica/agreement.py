@@ -3,6 +3,7 @@
 from typing import Any, Protocol
 
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._ipc.pipe import Ready
 from pyraft_fast._legacy.server.versions import ReplayingVersions
 from pyraft_fast._server.dispatch.table import DispatchTable
@@ -35,6 +36,7 @@ class AgreementSubsystem(Subsystem):
         self, context: Context, connection_commands: Commands, owner: AgreementOwner
     ) -> None:
         host, loop, state = context.host, context.loop, context.state
+        self._data_lock = host.data_lock
         self.versions: Versions = ReplayingVersions(
             host, loop, context.settings, context.system, state, owner
         )
@@ -42,6 +44,22 @@ class AgreementSubsystem(Subsystem):
         self.dispatch_table = DispatchTable(
             host, self.versions, connection_commands, owner.answer_machine_write
         )
+
+    @property
+    def machines(self) -> MachineVersions:
+        return self.versions.machines
+
+    def is_settling(self) -> bool:
+        """Whether the nodes have yet to agree on some handler."""
+        return self.versions.negotiator.is_settling()
+
+    def timer_counts(self) -> list[dict[str, Any]]:
+        with self._data_lock:
+            return self.machines.timer_counts()
+
+    def retire_machines(self) -> None:
+        """Become a node whose program has no machines."""
+        self.versions.announcer.retire_machines()
 
     def begin(self) -> None:
         self.versions.refresh()
@@ -61,6 +79,17 @@ class AgreementSubsystem(Subsystem):
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.versions.tick()
+
+    def info(self) -> dict[str, Any]:
+        return {
+            **self.versions.info(),
+            "handlers_failed": sum(self.dispatch_table.failures.values()),
+            "command_stats": self.dispatch_table.command_stats,  # not a copy
+        }
+
+    def figures(self) -> dict[str, Any]:
+        lacks_agreed_version = bool(self.versions.chooser.foreign)
+        return {"is_settling": self.is_settling() or lacks_agreed_version}
 
     def reset_stats(self) -> None:
         self.dispatch_table.reset_stats()

@@ -64,11 +64,14 @@ class CheckSubsystem(Subsystem):
         self.monitor.members(members)
 
     def snapshot_loaded(self) -> None:
-        machine_of = self._versions.announcer.machines.machine_of
+        machine_of = self._versions.machines.machine_of
         self.monitor.snapshot_loaded(not all(map(machine_of, self._store.agreement.commands)))
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.monitor.tick()
+
+    def info(self) -> dict[str, Any]:
+        return self.monitor.info()
 
     def stop(self) -> None:
         self.outcomes.close()

@@ -45,18 +45,25 @@ class ClusterSubsystem(Subsystem):
         owner: ClusterOwner,
     ) -> None:
         host, loop, settings, system = context.host, context.loop, context.settings, context.system
+        versions = agreement.versions
         self._applier = log.applier
         self.events = Events(host, callbacks, system)
         self.roles = Roles(log.applier, owner.role_shown)
         self.clocks = Clocks(
-            host, loop, context.link, agreement.versions, owner.update_serving, system
+            host,
+            loop,
+            context.link,
+            versions.announcer,
+            versions.negotiator,
+            owner.update_serving,
+            system,
         )
 
         standing = self.standing = Standing(
             context.state,
             self.roles,
             self.clocks,
-            agreement.versions,
+            versions,
             agreement.stall,
             checks.monitor,
         )
@@ -109,6 +116,19 @@ class ClusterSubsystem(Subsystem):
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.repair.second_passed()
+
+    def status_received(self, status: dict[str, Any], is_replaying: bool) -> None:
+        self.clocks.update_status(status, is_replaying=is_replaying)
+        self.events.peers_reported(status.get("peers", []))
+
+    def info(self) -> dict[str, Any]:
+        return {
+            "callbacks_failed": self.events.callbacks.failures,
+            "clock_off_ms": self.clocks.off_ms,
+        }
+
+    def figures(self) -> dict[str, Any]:
+        return {"recent": sorted(self.events.recent, key=lambda event: event[0])}
 
     def reset_stats(self) -> None:
         self.events.callbacks.reset_stats()

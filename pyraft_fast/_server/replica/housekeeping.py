@@ -29,8 +29,8 @@ class Housekeeping:
         self._loop = context.loop
         self._state = context.state
         self._monitor = checks.monitor
-        self._paths = paths
-        self._cluster = cluster
+        self._proposer, self._read_queue = paths.proposer, paths.read_queue
+        self._roles, self._availability = cluster.roles, cluster.availability
         self._jobs_soon = DeferredCall(context.loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self._checks = CheckScheduler(context.host.store, agreement.versions.negotiator.propose)
 
@@ -42,7 +42,7 @@ class Housekeeping:
 
     def second_passed(self) -> None:
         # This converts values to a compact form, so the program's threads must not read meanwhile.
-        with self._paths.read_queue.lock:
+        with self._read_queue.lock:
             self._host.store.databases.second_passed()
         self._schedule_checks()
 
@@ -52,10 +52,9 @@ class Housekeeping:
         A handler's own digest covers only a few items of such a value. The full checks go through
         the log, so that all nodes hash the same state.
         """
-        cluster = self._cluster
-        is_current = self._state.is_whole() and cluster.availability.is_current
-        is_serving = is_current and self._paths.proposer.serving and not self._monitor.is_undecided
-        is_leader = cluster.roles.current.role == "leader"
+        is_current = self._state.is_whole() and self._availability.is_current
+        is_serving = is_current and self._proposer.serving and not self._monitor.is_undecided
+        is_leader = self._roles.current.role == "leader"
         self._checks.second_passed(is_serving, is_leader)
 
     def _run_jobs(self) -> None:

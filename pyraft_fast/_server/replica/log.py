@@ -101,7 +101,7 @@ class LogSubsystem(Subsystem):
         )
 
     def replay_with(self, applier: Applier) -> None:
-        """Let commands find the applier of a tool that feeds the log to a node without a loop."""
+        """Use the applier of a tool in place of our own."""
         self.applier = applier
 
     def runs_replicated(self) -> bool:
@@ -172,6 +172,29 @@ class LogSubsystem(Subsystem):
     def settings_changed(self) -> None:
         self._host.store.changes.choose_events(self._settings.notify_events)
         self.saving.check_soon()
+
+    def info(self) -> dict[str, Any]:
+        writer = self.saving.writer
+        return {
+            "incarnation": self.applier.incarnation,
+            "log_commands": self.applier.commands,
+            "saving": writer.busy,
+            "last_save_seconds": self.saving.seconds,
+            "last_save_ok": not writer.last_error,
+            # As in Redis, -1 means that there has been no snapshot yet.
+            "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
+            "forks": writer.forks,
+            "last_fork_us": writer.last_fork_us,
+        }
+
+    def figures(self) -> dict[str, Any]:
+        writer = self.saving.writer
+        return {
+            "written_total": self.applier.commands_total,
+            "snapshot_bytes": writer.last_bytes,
+            "snapshot_took_seconds": writer.last_seconds,
+            "snapshot_failures": writer.failures,
+        }
 
     def stop(self) -> None:
         self.saving.stop()

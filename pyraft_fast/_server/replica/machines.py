@@ -30,7 +30,7 @@ class MachineSubsystem(Subsystem):
         host, settings, link, system = context.host, context.settings, context.link, context.system
         executor = agreement.versions.executor
 
-        writes = WriteWatch(host, link, system, paths.proposer.pipeline_is_busy)
+        writes = self._writes = WriteWatch(host, link, system, paths.proposer.pipeline_is_busy)
         reads = ReadWatch(settings, executor, log.runs_replicated)
         self.supervisor = CallSupervisor(
             host,
@@ -71,12 +71,28 @@ class MachineSubsystem(Subsystem):
             catch_up=paths.reader.catch_up,
         )
 
+    @property
+    def hung(self) -> str:
+        """Describe the write in which the serving thread is stuck, or return "". Thread-safe."""
+        return self._writes.hung
+
+    @property
+    def was_leader_busy(self) -> bool:
+        return self.leader_watch.was_leader_busy
+
     def begin(self) -> None:
         self.supervisor.open()  # looks for a call in which the previous process has crashed
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.supervisor.second_passed()
         self.leader_watch.second_passed(peers)
+
+    def info(self) -> dict[str, Any]:
+        return {
+            # Commands that have hung or crashed a node, whose calls are tried in a fork first.
+            "commands_isolated": self.supervisor.suspects.guilty_commands(),
+            "stage_times": {**self.driver.times},  # of machines' writes, by command
+        }
 
     def reset_stats(self) -> None:
         self.driver.times.clear()

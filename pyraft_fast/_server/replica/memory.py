@@ -30,6 +30,11 @@ class MemorySubsystem(Subsystem):
             host, loop, context.settings, evictor, announcer, system, owner, proposer
         )
 
+    @property
+    def is_full(self) -> bool:
+        """Whether this node's own memory has reached `maxmemory`."""
+        return self.limit.fill.is_full
+
     def role_changed(self, change: RoleChange) -> None:
         self.expiry.lead(change.leads)
         self.limit.lead(change.leads, change.now.leader_nid)
@@ -39,6 +44,9 @@ class MemorySubsystem(Subsystem):
 
     def settings_changed(self) -> None:
         self.limit.check()
+
+    def info(self) -> dict[str, Any]:
+        return self.limit.info()
 
     def begin_leaving(self) -> None:
         self.expiry.lead(False)

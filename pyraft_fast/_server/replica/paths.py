@@ -1,6 +1,6 @@
 """The subsystem that holds this node's reads and writes until they can be answered."""
 
-from typing import Protocol
+from typing import Any, Protocol
 
 from pyraft_fast._ipc.pipe import Ready
 from pyraft_fast._server.dispatch.output import OutputStage
@@ -68,6 +68,19 @@ class PathSubsystem(Subsystem):
 
     def snapshot_loaded(self) -> None:
         self._dispatch_table.waits.all_touched()  # any key that a BLPOP awaits may have changed
+
+    def info(self) -> dict[str, Any]:
+        return {
+            **{f"reads_{level}": count for level, count in self.read_queue.reads.items()},
+            "pending_batches": self.proposer.pending_batches,
+            "other_stats": (self._dispatch_table.unknown, self.proposer.refused),
+        }
+
+    def figures(self) -> dict[str, Any]:
+        return {
+            "commits": self.proposer.flow.commits,  # times from sending writes to applying them
+            "rounds": self.read_queue.round_times,  # times to confirm that reads are fresh
+        }
 
     def reset_stats(self) -> None:
         self.read_queue.reset_stats()

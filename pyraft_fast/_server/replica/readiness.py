@@ -193,7 +193,7 @@ class Readiness:
         is_paused = self._gate.paused_until > self._gate.clock()
         # If our machines' classes do not fit the stored data, the program's tasks that run on the
         # leader would fail here.
-        is_misfit = self._versions.announcer.machines.conflicts()
+        is_misfit = self._versions.machines.conflicts()
         return not (self._memory.fill.is_over or self._is_disk_full or is_paused or is_misfit)
 
     def progress(self) -> str:

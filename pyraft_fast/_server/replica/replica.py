@@ -20,22 +20,20 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from pyraft_fast._ipc.notes import NoteKind, kind_of
 from pyraft_fast._base.serialization import unpackb
-from pyraft_fast._output.loggers import get_logger
-from pyraft_fast.errors import ProtocolError
-from pyraft_fast._server.cluster.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.notes import NoteKind, kind_of
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import Header
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.cluster.cards import Cards
+from pyraft_fast._server.cluster.census import Census
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.digests.comparer import REPORT_PREFIX
 from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.link.link import Link, Spawn
 from pyraft_fast._server.machine_writes.routing import NumberedBatch
@@ -48,6 +46,7 @@ from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.machines import MachineSubsystem
 from pyraft_fast._server.replica.memory import MemorySubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
+from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
 from pyraft_fast._server.replica.sweeper import Sweeper
 from pyraft_fast._server.replica.turn import Turn
@@ -60,7 +59,7 @@ from pyraft_fast._store.computed import ResultHeader
 from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import RaftException, Uncertain
+from pyraft_fast.errors import ProtocolError, RaftException, Uncertain
 from pyraft_fast.future import Future
 
 logger = get_logger(__name__)
@@ -159,6 +158,7 @@ class Replica:
             machines.leader_watch,
             self.flush_replies,
         )
+        self.readiness = Readiness(context, agreement, checks, paths, log, cluster, memory)
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
         self.cards = Cards(settings.http or "", machines.driver.times, link.send_note, loop.time)
         channels = host.store.channels
@@ -209,6 +209,19 @@ class Replica:
         self._housekeeping.second_passed()
         self.cards.second_passed(peers)
 
+    def status_received(self, status: dict[str, Any]) -> None:
+        """Consensus has sent the status for which the owner asks every second."""
+        self.readiness.second_passed(status)
+        self.cluster.status_received(status, self.readiness.is_replaying)
+
+    def info(self) -> dict[str, Any]:
+        """Return the subsystems' fields for INFO."""
+        return {name: value for one in self._subsystems for name, value in one.info().items()}
+
+    def figures(self) -> dict[str, Any]:
+        """Return the subsystems' figures for monitoring."""
+        return {name: value for one in self._subsystems for name, value in one.figures().items()}
+
     def settings_changed(self) -> None:
         for subsystem in self._subsystems:
             subsystem.settings_changed()
@@ -221,6 +234,11 @@ class Replica:
         """Fail all commands with `error`, except for the writes that have left this node."""
         self.paths.refuse_unsent(error)
         self._owner.resume()  # sends the commands that are held at the gate through it again
+
+    def refuse_all(self, error: RaftException, sent_error: RaftException) -> None:
+        """Like `refuse_unsent`, but first fail the writes that have left, with `sent_error`."""
+        self.paths.proposer.drop_session(sent_error)
+        self.refuse_unsent(error)
 
     def refuse_rest(self, error: RaftException) -> None:
         """Refuse unsent commands, and then any that were waiting behind them.

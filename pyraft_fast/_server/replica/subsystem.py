@@ -43,7 +43,7 @@ class RoleChange(NamedTuple):
 
 
 class Subsystem:
-    """Builds some of a replica's parts, and passes on the events that concern them.
+    """Builds some of a replica's parts, passes on their events, and answers questions about them.
 
     The replica calls these methods on all subsystems, in the order in which it has built them.
     Only `second_passed` has another order.
@@ -72,6 +72,14 @@ class Subsystem:
 
     def settings_changed(self) -> None:
         """CONFIG SET or the program has changed a setting."""
+
+    def info(self) -> dict[str, Any]:
+        """Return this subsystem's fields for INFO, which `_commands.admin.info` documents."""
+        return {}
+
+    def figures(self) -> dict[str, Any]:
+        """Return what the status page and the metrics show beyond INFO."""
+        return {}
 
     def reset_stats(self) -> None:
         """Zero the counters."""

@@ -5,12 +5,13 @@ import contextlib
 from typing import Final
 
 from pyraft_fast._commands.spec import level_of
+from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._server.upgrades.agreement import (
+    Offers,
     can,
     decode,
 )
@@ -25,7 +26,7 @@ from pyraft_fast._store.agreement import (
     key_of,
 )
 from pyraft_fast._store.rules import COMPUTED_WRITES
-from pyraft_fast.errors import ProtocolError, RaftException
+from pyraft_fast.errors import RaftException
 
 NAMES_SHOWN: Final = 10
 
@@ -57,8 +58,18 @@ class Versions:
         self.announcer = Announcer(host, loop, owner)
         self.negotiator = self.negotiator_class(host, loop, settings, system, self.announcer, owner)
         self.chooser = self.chooser_class(host, settings, system, self.announcer, owner)
-        self.announcer.machines.attach(self.negotiator)
-        self.executor = self.announcer.machines.executor
+        self.machines.attach(self.negotiator)
+        self.executor = self.machines.executor
+
+    @property
+    def machines(self) -> MachineVersions:
+        """The program's machines. Another object takes their place if they are retired."""
+        return self.announcer.machines
+
+    @property
+    def offers(self) -> Offers:
+        """The versions of each handler that this program can run."""
+        return self.announcer.mine.offers
 
     def changed(self) -> None:
         """Report that a handler table changed. Thread-safe."""
@@ -73,7 +84,7 @@ class Versions:
         self._is_stale = False
 
         offers = self.announcer.scan()
-        if offers != self.announcer.mine.offers:
+        if offers != self.offers:
             if not self.announcer.offer(offers):
                 return
             self.negotiator.consider()
@@ -137,18 +148,18 @@ class Versions:
         self.refresh()  # first, so that a new agreement precedes this command in the log
         agreement = self._host.store.agreement
         key = key_of(target, name)
-        if key not in self.announcer.mine.offers:  # a built-in command
+        if key not in self.offers:  # a built-in command
             return self.negotiator.need(level_of(name), name) or function
         if agreement.level < COMPUTED_WRITES:
             return function  # it waits behind the agreement that raises the level
-        if self.announcer.machines.machine_of(key):
+        if self.machines.machine_of(key):
             return self._dispatch_to_machine(key, function)
 
         # Our preferred version may not be agreed yet, as when the program has just added the
         # handler. If the next agreement allows the command, we put that into the log ahead of it.
         handler_version = agreement.commands.get(key)
         if not isinstance(handler_version, HandlerVersion) or not can(
-            self.announcer.mine.offers[key][:1], handler_version
+            self.offers[key][:1], handler_version
         ):
             handler_version = self.negotiator.agree_early(key) or handler_version
         if isinstance(handler_version, HandlerVersion):
@@ -160,16 +171,12 @@ class Versions:
 
     def _dispatch_to_machine(self, key: str, newest: Function) -> Function | RaftException:
         """Like `dispatch`, for a machine's write, which the leader's write pipeline will run."""
-        if not self.announcer.peers.members and self.announcer.machines.is_due:
+        if not self.announcer.peers.members and self.machines.is_due:
             # A single node logs its migration before this write, so the new class will run it.
             return newest
         # This is a stated version, so it matches by its number alone.
-        active = HandlerVersion(self.announcer.machines.active_version(key), 0, True)
-        return (
-            self.announcer.machines.refusal(key)
-            or self.announcer.functions.find(key, active)
-            or newest
-        )
+        active = HandlerVersion(self.machines.active_version(key), 0, True)
+        return self.machines.refusal(key) or self.announcer.functions.find(key, active) or newest
 
     def elsewhere(self, target: int, name: str) -> RaftException | None:
         """The error for a name that this node does not have, if others do."""
@@ -194,8 +201,8 @@ class Versions:
         return {
             "level": agreement.level,
             "level_known": LEVEL,
-            "machines": self.announcer.machines.summaries(),
-            **self.announcer.machines.standing(),
+            "machines": self.machines.summaries(),
+            **self.machines.standing(),
             "processors": sorted({PROCESSOR, *processors} - {""}),
             "commands_refused": refused[:NAMES_SHOWN],
             "versions_needed": [f"{key}/{used}" for key, used in sorted(self.chooser.used.items())],

@@ -116,7 +116,7 @@ class _ReplayApplier(Applier):
         ]
 
     def superseded(self) -> list[str]:
-        offers = self._program_versions.announcer.mine.offers
+        offers = self._program_versions.offers
         return [
             key
             for key, version in sorted(self._program_versions.chooser.used.items())
@@ -326,11 +326,12 @@ class Player(Engine):
         service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
 
         # A node would stop at a handler whose code has changed. Here it must run, and be reported.
-        service.replica.agreement.versions.chooser.accept_changes()
-        service.replica.agreement.versions.refresh()  # reads the program's tables of handlers
+        versions = service.replica.agreement.versions
+        versions.chooser.accept_changes()
+        versions.refresh()  # reads the program's tables of handlers
         applier = _ReplayApplier(service, running_digest)
         self._applier = applier
-        service.replica.log.replay_with(applier)
+        service.replay_with(applier)
         self.thread.stand_in(service)  # handlers expect to run in the serving thread
         return applier
 

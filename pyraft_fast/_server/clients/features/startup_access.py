@@ -16,10 +16,9 @@ from typing import Final
 
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.replica.cluster import ClusterSubsystem
+from pyraft_fast._server.cluster.availability import Availability, Standing
 from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.subsystem import Context
-from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small
 from pyraft_fast._store.words import Words
@@ -42,15 +41,15 @@ class StartupAccess:
     def __init__(
         self,
         context: Context,
-        cluster: ClusterSubsystem,
+        standing: Standing,
+        availability: Availability,
         applier: Applier,
-        stall: ApplyStall,
         readiness: Readiness,
     ) -> None:
         host = context.host
         self._loop, self._disk, self._link = context.loop, context.system.disk, context.link
-        self._roles, self._availability = cluster.roles, cluster.availability
-        self._applier, self._stall, self._readiness = applier, stall, readiness
+        self._roles, self._availability = standing.roles, availability
+        self._applier, self._stall, self._readiness = applier, standing.stall, readiness
         self._gate = host.command_gate
         self._users = host.store.databases.users
         self._path = NodeFile.USERS.path(context.settings.folder, host.nid)

@@ -11,13 +11,14 @@ UNWATCH and DISCARD are answered at once. Once a second, this node proposes an e
 its unused watches, including those from before a restart.
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pyraft_fast._base.limits import WATCH_BYTES_MAX
+from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.dispatch.table import nowhere
 from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
-from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.targets import NOWHERE, SYSTEM_TARGET, database_of
 from pyraft_fast._store.watches import EXEC, UNWATCH, WATCH, Watch, WatchEntry, cost_of
@@ -35,15 +36,19 @@ if TYPE_CHECKING:
 class ClientWatches:
     """The watches of this node's clients. Loop thread only."""
 
-    def __init__(self, front: Front, log: LogSubsystem) -> None:
+    def __init__(self, front: Front, applier: Applier, runs_replicated: Callable[[], bool]) -> None:
         self._front = front
-        self._log = log
+        self._applier = applier
         self._databases = front.host.store.databases
         watches = front.host.store.watches
-        watches.attach_node(execute=self._execute, runs_replicated=log.runs_replicated)
+        watches.attach_node(execute=self._execute, runs_replicated=runs_replicated)
         self.by_client: dict[Connection, WatchEntry] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
+
+    def replay_with(self, applier: Applier) -> None:
+        """Use the applier of a tool in place of the node's."""
+        self._applier = applier
 
     # Clients
 
@@ -72,7 +77,7 @@ class ClientWatches:
     def _new(self) -> WatchEntry:
         """A watch with a new id, and no bytes or databases yet. Our session makes the id unique."""
         self._number += 1
-        watch = Watch(self._log.applier.incarnation, self._front.proposer.start, self._number)
+        watch = Watch(self._applier.incarnation, self._front.proposer.start, self._number)
         return WatchEntry(watch, 0, ())
 
     def leave(self, client: Connection) -> WatchEntry | None:
@@ -118,7 +123,7 @@ class ClientWatches:
         # A watch whose EXEC is in flight counts as unused. That is safe, because this node's writes
         # are applied in order, so the UNWATCH comes after that EXEC.
         used = {watched.watch for watched in self.by_client.values()}
-        incarnation = self._log.applier.incarnation
+        incarnation = self._applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]
         unused = {watch for watches in known for watch in watches} - used
         if (
@@ -154,7 +159,7 @@ class ClientWatches:
 
         # The nodes compare digests of each command's changes. End that of EXEC here, since each
         # write gets its own.
-        store, applier = node.store, self._log.applier
+        store, applier = node.store, self._applier
         store.tracker.digest.end(EXEC, store.data, store.deadlines)
         # A write's position is that of the EXEC in its entry, with its own number in the high bits.
         place = applier.position
@@ -178,4 +183,4 @@ class ClientWatches:
     def _run(self, words: Words, position: int) -> object:
         """Run one write of the transaction. Its position seeds its random numbers."""
         target, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
-        return self._log.applier.write_at(position, target, words)
+        return self._applier.write_at(position, target, words)

@@ -70,7 +70,9 @@ class Leader:
             ),
             negotiator=SimpleNamespace(propose_shift=self.shifts.append),
         )
-        self.clocks = Clocks(host, self.loop, link, versions, lambda: None)
+        self.clocks = Clocks(
+            host, self.loop, link, versions.announcer, versions.negotiator, lambda: None
+        )
         self.clocks.set_voters(len(others) + 1)
         self.clocks.role_changed(True, True)
 
