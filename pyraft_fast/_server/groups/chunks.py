@@ -21,6 +21,7 @@ from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.groups.edits import (
     COLLECTIONS,
     EditRecorder,
+    Phase,
     key_of,
     plain_key,
     put_edits,
@@ -62,13 +63,13 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
         (waiting.sessions, chunk.sessions, partial(_take_session, store, chunk)),
     ):
         while names and len(items) < CHUNK_ITEMS and size < CHUNK_BYTES:
-            if editor is not None and editor.is_copying:
+            if editor is not None and editor.queue.is_copying:
                 break
             item = pack(names.popitem()[0])
             items.append(item)
             size += len(item)
     if editor is not None:
-        chunk.edits = editor.take(CHUNK_ITEMS, CHUNK_BYTES)
+        chunk.edits = editor.queue.take(CHUNK_ITEMS, CHUNK_BYTES)
     return chunk
 
 
@@ -99,7 +100,7 @@ def _pack_or_follow(stores: list[Store], editor: EditRecorder, key: Hashable) ->
         editor.follow(key, stores)
         return packb([plain_key(key)])
 
-    is_busy = editor.meets_busy_keys and len(packed) > SMALL_BYTES
+    is_busy = editor.phase is Phase.CATCHING_UP and len(packed) > SMALL_BYTES
     if not is_busy or len(editor.followed) >= BUSY_KEYS_MAX:
         return packed
     editor.follow(key, [])

@@ -1,5 +1,17 @@
 """Moves a large or busy key as a series of edits: its value in pieces, and then each write to it.
 
+A slot's keys are copied while clients use them. Most are simply copied again when they change. A
+large or busy key would never be done that way, so it is *followed*: its value is sent once, and
+then every write to it. At any time, the target's copy plus the queued edits is the current value.
+
+                  follow                         touch
+    ordinary key ────────► followed, as copy 1 ─────────► ordinary key ───► followed, as copy 2 ...
+
+`touch` gives a copy up, as when the key is deleted or a write cannot be packed as an edit. Say that
+a list has 40 pieces, and is replaced when 10 have been sent. The other 30 are still queued, and
+must not be added to the new list. So each queued item names its `_Copy`, and is dropped if that is
+not the key's any more.
+
 An edit is a packed list that starts with its verb:
 
     add key database code value        a piece of the value, or all of it
@@ -7,11 +19,11 @@ An edit is a packed list that starts with its verb:
     expire key database deadline
     part bytes, ..., join              an edit that is too large for one log entry
 
-A write that cannot be packed as an edit has its keys copied again. Only the node that drives the
-move records edits, so a failure to do that must never change the write's outcome.
+Only the node that drives the move records edits, so a failure to do that must never change the
+write's outcome.
 
-A key that moves in this way gets its deadline only once the slots are frozen. Otherwise its copy
-could expire while the write that extends its lifetime is still on the way.
+A followed key gets its deadline only once the slots are frozen. Otherwise its copy could
+expire while the write that extends its lifetime is still on the way.
 
 The fields of a hash travel with their deadlines, and may well expire too early in the copy. So a
 write to such a hash is not repeated. The fields that it names are sent as they are afterwards.
@@ -20,11 +32,12 @@ write to such a hash is not repeated. The fields that it names are sent as they 
 import contextlib
 import sys
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from enum import Enum, auto
 from functools import partial
 from itertools import islice
 from types import SimpleNamespace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import KIB
 from pyraft_fast._base.thresholds import thresholds
@@ -82,42 +95,137 @@ def unmovable(key: Hashable, error: Exception) -> CommandError:
     return CommandError(f"key {key!r:.100} cannot be copied, so repair or delete it: {error}")
 
 
-class EditRecorder(DirtyKeys):
-    """Records the writes to followed keys as edits, and only the names of all other keys.
+class Phase(Enum):
+    """How far the move has come. It passes through these in order."""
 
-    For a followed key, the target's copy plus the queued edits is the current value.
-    """
+    COPYING = auto()  # all keys, and then once those that have changed meanwhile
+    CATCHING_UP = auto()  # the keys that are copied now have changed repeatedly, so they are busy
+    FROZEN = auto()  # no more writes will come, so deadlines may be sent
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.meets_busy_keys = False  # the keys that are copied now have changed more than once
-        self.queued_bytes = 0
-        self.queued = self.taken = 0  # counts of the items that have entered and left the queue
-        self._is_frozen = False
-        self._copies = 0  # items in the queue that yield the pieces of a value
-        # An item counts only while its key is followed under the same mark.
-        self._queue: deque[tuple[Any, object, bytes | Iterator[bytes]]] = deque()
-        self._parts: deque[bytes] = deque()  # of the edit that is being sent
+
+class _Copy:
+    """Stands for one attempt to build a followed key at the target. Only its identity matters."""
+
+
+class _Edit(NamedTuple):
+    """A queued edit that is packed already."""
+
+    key: Hashable
+    copy: object
+    packed: bytes
+
+
+class _Value(NamedTuple):
+    """A queued value, whose `add` edits are packed only when they are taken."""
+
+    key: Hashable
+    copy: object
+    pieces: Iterator[bytes]
+
+
+class EditQueue:
+    """The edits that have yet to be sent, in order. `followed` has the `_Copy` of each key."""
+
+    def __init__(self, followed: Mapping[Any, object]) -> None:
+        self._followed = followed
+        self._items: deque[_Edit | _Value] = deque()
+        self._parts: deque[bytes] = deque()  # the rest of a divided edit, which goes before those
+        self._value_count = 0  # among the items
+        self.edit_bytes = 0  # of the other items
+        self.added_count = self.taken_count = 0  # of the items that have entered and left
 
     @property
-    def has_edits(self) -> bool:
-        """Whether anything is queued."""
-        return bool(self._queue or self._parts)
+    def is_empty(self) -> bool:
+        return not (self._items or self._parts)
 
     @property
     def is_copying(self) -> bool:
         """Whether a value is partly sent. Further keys wait, so that few copies are in memory."""
-        return bool(self._copies or self._parts)
+        return bool(self._value_count or self._parts)
+
+    def add_edit(self, key: Hashable, edit: list[Any]) -> None:
+        """Queue an edit of a followed key. Raises CommandError if it cannot be packed."""
+        packed = packb(edit)
+        self._items.append(_Edit(key, self._followed[key], packed))
+        self.added_count += 1
+        self.edit_bytes += len(packed)
+
+    def add_value(self, key: Hashable, pieces: Iterator[bytes]) -> None:
+        self._items.append(_Value(key, self._followed[key], pieces))
+        self.added_count += 1
+        self._value_count += 1
+
+    def take(self, count_max: int, bytes_max: int) -> list[bytes]:
+        """Remove one log entry's worth of edits. Raises CommandError."""
+        edits: list[bytes] = []
+        size = 0
+        while not self.is_empty and len(edits) < count_max and size < bytes_max:
+            edit: bytes | None
+            if self._parts:
+                edit, weight = self._parts.popleft(), 1
+            elif isinstance(item := self._items[0], _Edit):
+                edit, weight = self._take_edit(item), 1
+            else:
+                edit, weight = self._take_piece(item), PIECE_WEIGHT
+            if edit is not None:
+                edits.append(edit)
+                size += weight * len(edit)
+        return edits
+
+    def _take_edit(self, item: _Edit) -> bytes | None:
+        self._remove_first()
+        self.edit_bytes -= len(item.packed)
+        return self._whole_or_divided(item.packed) if self._is_wanted(item) else None
+
+    def _take_piece(self, item: _Value) -> bytes | None:
+        """Pack the next piece of a value, which stays first in the queue until none is left."""
+        try:
+            piece = next(item.pieces, None) if self._is_wanted(item) else None
+        except CommandError as error:
+            raise unmovable(item.key, error) from None
+        if piece is not None:
+            return self._whole_or_divided(piece)
+        self._remove_first()
+        self._value_count -= 1
+        return None
+
+    def _is_wanted(self, item: _Edit | _Value) -> bool:
+        return self._followed.get(item.key) is item.copy
+
+    def _remove_first(self) -> None:
+        self._items.popleft()
+        self.taken_count += 1
+
+    def _whole_or_divided(self, edit: bytes) -> bytes | None:
+        """Return `edit` if it fits into a log entry. Otherwise queue its parts, and a `join`."""
+        if len(edit) <= 2 * PIECE_BYTES:
+            return edit
+        starts = range(0, len(edit), PIECE_BYTES)
+        self._parts += (packb(["part", edit[at : at + PIECE_BYTES]]) for at in starts)
+        self._parts.append(packb(["join"]))
+        return None
+
+
+class EditRecorder(DirtyKeys):
+    """Turns the writes to followed keys into edits.
+
+    Of all other keys it records only the names, as its base class does. `touch` is from there: it
+    has a key copied anew, and removes it from `followed`.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.phase = Phase.COPYING
+        self.queue = EditQueue(self.followed)
 
     def follow(self, key: Hashable, stores: list[Store]) -> None:
         """Queue a key's values in these stores, and from here on every write to it."""
-        self.followed[key] = object()
+        self.followed[key] = _Copy()
         for store in stores:
             if dict.__contains__(store.data, key):  # to a task, `in` hides expired keys
                 head = ["add", plain_key(key), store.number]
-                self._append(key, _pieces(head, dict.__getitem__(store.data, key)))
-                self._copies += 1
-                if self._is_frozen:
+                self.queue.add_value(key, _pieces(head, dict.__getitem__(store.data, key)))
+                if self.phase is Phase.FROZEN:
                     self._add_deadline(key, store)
 
     def record(self, store: Store, name: str, words: Words, keys: list[Any], result: Any) -> None:
@@ -151,7 +259,7 @@ class EditRecorder(DirtyKeys):
                 self.touch(key)  # it has failed here, but its copy may have expired
             elif key in self.followed:
                 edit = ["run", plain_key(key), store.number, store.now_ms, store.wall_ms, command]
-                self._append(key, packb(edit))
+                self.queue.add_edit(key, edit)
 
     def _add_fields(self, store: Store, key: Hashable, words: Words) -> None:
         """Queue the present state of the fields that these words may name."""
@@ -161,7 +269,7 @@ class EditRecorder(DirtyKeys):
         if found and key in self.followed:
             if type(value) is ExpiringHash:
                 found = _hash_of([(f, text, value.deadline(f)) for f, text in found.items()])
-            self._append(key, packb(["add", plain_key(key), store.number, *freeze(found)]))
+            self.queue.add_edit(key, ["add", plain_key(key), store.number, *freeze(found)])
 
     def expired(self, key: Hashable, database: int | str, fields: Sequence[object] | None) -> None:
         is_plain = fields is not None and FIXED.issuperset(map(type, fields))
@@ -170,70 +278,28 @@ class EditRecorder(DirtyKeys):
         elif fields:  # at time 0 no other field is due
             edit = ["run", plain_key(key), database, 0, 0, ["hdel", key, *fields]]
             try:
-                self._append(key, packb(edit))
+                self.queue.add_edit(key, edit)
             except CommandError:
                 self.touch(key)
 
     def round_ended(self) -> None:
-        self.meets_busy_keys = True
+        """Call whenever all keys that had changed before have been copied again."""
+        self.phase = Phase.CATCHING_UP
 
     def freeze(self, stores: list[Store]) -> None:
         """No more writes will come, so queue the deadlines of followed keys."""
-        self._is_frozen, self.meets_busy_keys = True, False
+        self.phase = Phase.FROZEN
         for store in stores:
             for key in self.followed if store.deadlines else ():
                 self._add_deadline(key, store)
 
     def _add_deadline(self, key: Hashable, store: Store) -> None:
         if (deadline := store.deadlines.get(key)) is not None:
-            self._append(key, packb(["expire", plain_key(key), store.number, deadline]))
-
-    def _append(self, key: Hashable, item: bytes | Iterator[bytes]) -> None:
-        self._queue.append((key, self.followed[key], item))
-        self.queued += 1
-        self.queued_bytes += len(item) if isinstance(item, bytes) else 0
-
-    def take(self, count_max: int, bytes_max: int) -> list[bytes]:
-        """Remove one log entry's worth of edits from the queue. Raises CommandError."""
-        edits: list[bytes] = []
-        size = 0
-        while self.has_edits and len(edits) < count_max and size < bytes_max:
-            weight = 1 if self._parts or isinstance(self._queue[0][2], bytes) else PIECE_WEIGHT
-            if (edit := self._next()) is not None:
-                edits.append(edit)
-                size += weight * len(edit)
-        return edits
-
-    def _next(self) -> bytes | None:
-        if self._parts:
-            part = self._parts.popleft()
-            return packb(["part", part] if part else ["join"])
-
-        key, mark, item = self._queue[0]
-        edit = None
-        if self.followed.get(key) is mark:
-            try:
-                edit = item if isinstance(item, bytes) else next(item, None)
-            except CommandError as error:
-                raise unmovable(key, error) from None
-
-        # The pieces of a value stay at the head of the queue until the last has been taken.
-        if edit is None or edit is item:
-            self._queue.popleft()
-            self.taken += 1
-            if isinstance(item, bytes):
-                self.queued_bytes -= len(item)
-            else:
-                self._copies -= 1
-
-        if edit is None or len(edit) <= 2 * PIECE_BYTES:
-            return edit
-        self._parts += (edit[at : at + PIECE_BYTES] for at in range(0, len(edit), PIECE_BYTES))
-        self._parts.append(b"")  # becomes the `join`
-        return None
+            self.queue.add_edit(key, ["expire", plain_key(key), store.number, deadline])
 
 
 def _goes_by_fields(spec: CommandSpec, kind: type | None) -> bool:
+    """Whether a write to a value of this kind is sent as the fields that it leaves behind."""
     return spec.group == "hash" and (kind is ExpiringHash or (kind is dict and not spec.repeatable))
 
 

@@ -120,6 +120,7 @@ class Transfer:
         self._loads = local_node.loads
         self._touched = DirtyKeys()
         self._editor = EditRecorder()  # stays empty unless it takes the place of `_touched`
+        self._edits = self._editor.queue
         self._is_losing = False  # clients write faster than we copy
         self._place = 0  # of the next chunk
         self._sent_at = self._held_at = local_node.loop.time()
@@ -178,18 +179,18 @@ class Transfer:
                 if self._local_node.loop.time() - self._sent_at > HEARTBEAT_SECONDS:
                     await self._copy(waiting)
                 await asyncio.sleep(0)
-        while waiting or self._editor.is_copying:
+        while waiting or self._edits.is_copying:
             await self._copy(waiting)
 
     async def _copy_changes(self) -> None:
         """Copy what has changed, round after round, until one chunk is enough for a round."""
-        touched, editor = self._touched, self._editor
+        touched, edits = self._touched, self._edits
         for _ in range(ROUNDS_MAX):
-            count, place, goal = self._behind, self._place, editor.queued
+            count, place, goal = self._behind, self._place, edits.added_count
             waiting = touched.take_names()
-            while waiting or editor.is_copying or editor.taken < goal:
+            while waiting or edits.is_copying or edits.taken_count < goal:
                 await self._copy(waiting)
-            editor.round_ended()
+            self._editor.round_ended()
 
             is_short = self._place - place <= 1
             if is_short and self._behind <= chunks.CHUNK_ITEMS:
@@ -199,11 +200,11 @@ class Transfer:
 
     @property
     def _behind(self) -> int:
-        return len(self._touched) + self._editor.queued - self._editor.taken
+        return len(self._touched) + self._edits.added_count - self._edits.taken_count
 
     async def _copy(self, waiting: DirtyKeys) -> None:
         """Send a chunk before the freeze, and slow clients down if that is necessary."""
-        is_slowing = self._is_losing or self._editor.queued_bytes > BACKLOG_BYTES_MAX
+        is_slowing = self._is_losing or self._edits.edit_bytes > BACKLOG_BYTES_MAX
         is_over = self._local_node.loop.time() > self._held_at + HOLD_SECONDS
         if self._router.holds_clients and (is_over or not is_slowing):
             self._router.release_clients()
@@ -227,7 +228,7 @@ class Transfer:
 
         with local_node.host.data_lock:
             chunk = chunks.take_chunk(self._router.store, waiting, self._touched)
-        is_last = is_final and not (waiting or self._editor.has_edits)
+        is_last = is_final and not waiting and self._edits.is_empty
         arguments = attempt.number, self._place, chunk, is_last
         await self._links.call(attempt.move.target, "put", *arguments)
         self._place, self._sent_at = self._place + 1, local_node.loop.time()

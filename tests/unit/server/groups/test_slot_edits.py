@@ -60,7 +60,7 @@ def groups(moving, monkeypatch):
 def send(source, target, is_frozen=False):
     """Send one chunk, and return its size, or 0 once there is nothing left."""
     editor, chunk = source.router.touched, source.changes()
-    is_last = not (editor or editor.has_edits)
+    is_last = not editor and editor.queue.is_empty
     target.log("put", "g0", 1, target.state.incoming.chunks, chunk, is_frozen and is_last)
     return 0 if is_last else len(encode(chunk))
 
@@ -118,7 +118,7 @@ def test_keys_arrive_as_they_are_whatever_is_written_meanwhile(groups, monkeypat
     monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
     monkeypatch.setattr(edits, "PIECE_BYTES", (100, 10_000)[seed // 2])
     fill(source)
-    source.router.touched.meets_busy_keys = True
+    source.router.touched.round_ended()
     for _ in range(800):
         write(source, rng, COPIED if rng.random() < 0.01 else EDITED)
         if rng.random() < 0.4:
@@ -133,7 +133,7 @@ def test_a_key_is_copied_once_however_it_is_edited(groups):
         name for name, one in SPECS.items() if one.repeatable
     }
     fill(source)
-    source.router.touched.meets_busy_keys = True
+    source.router.touched.round_ended()
     while send(source, target):
         pass
     for line in EDITED:
@@ -156,7 +156,7 @@ def test_binary_values_move_and_stay_raw(groups, count):
 
     for number in range(count):
         add(number)
-    source.router.touched.meets_busy_keys = True
+    source.router.touched.round_ended()
     while send(source, target):
         pass
     add(count)
@@ -315,7 +315,7 @@ def test_large_items_behind_small_ones_move_in_small_pieces(groups, monkeypatch)
     names = {f"name{at}": "" for at in range(40)}
     store(source, "{a}album", names | {f"picture{at}": "x" * 9000 for at in range(40)})
     verbs = set()
-    while source.router.touched or source.router.touched.has_edits:
+    while source.router.touched or not source.router.touched.queue.is_empty:
         chunk = source.changes()
         verbs |= {edits.unpackb(edit)[0] for edit in chunk.edits}
         target.log("put", "g0", 1, target.state.incoming.chunks, chunk, False)
