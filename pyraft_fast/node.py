@@ -28,6 +28,7 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.acl.scope import run_checked
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.handlers import numbers
@@ -381,7 +382,7 @@ class RaftNode(NodeContextManager):
         """
         if not self.engine.status.knows_users(["info"]):
             raise TryAgain("the node is starting, or runs in another process")
-        users = self.store.databases.users
+        users = users_of(self.store)
         try:
             return Login(users, Catalogue(self.worker.table), name, password)
         except WrongPass:
@@ -397,7 +398,7 @@ class RaftNode(NodeContextManager):
     def check_peer(self, client: socket.socket) -> None:
         """Raise Denied if this client is on another host, and the node has no password."""
         peer, local = address_of(client.getpeername()), address_of(client.getsockname())
-        refusal = refuse_stranger(self.settings, self.store.databases.users.lets_in, peer, local)
+        refusal = refuse_stranger(self.settings, users_of(self.store).lets_in, peer, local)
         if refusal is not None:
             raise refusal
 
@@ -469,7 +470,7 @@ class RaftNode(NodeContextManager):
             check.check(self, words)
             if name in TEXT_COMMANDS and bytes in map(type, words):
                 self.store.databases.warnings.refuse(None, TypeError, BYTES_AS_REPR, name)
-        if spec.logged and tuple in map(type, words):
+        if spec.write and tuple in map(type, words):
             position = [*map(type, words)].index(tuple)
             self.store.databases.warnings.refuse(name, TypeError, TUPLE_ARGUMENT, position)
 

@@ -11,7 +11,7 @@
 #      is a *record*: one with at most a few thousand parts (_keyspace_sharing.pxi).
 #   3. A larger value gets a *full check* in a later log entry (`_store.full_checks`).
 #
-# This is the fast path for valid values. `_legacy.commands.value_check` explains errors, and
+# This is the fast path for valid values. `_legacy.store.value_check` explains errors, and
 # restores old values.
 #
 # A key is *placed* if the handler has assigned a container to it. The variable `held` is always a
@@ -95,7 +95,7 @@ cdef class StoredContainers:
     cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
-    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_legacy.commands.undo`.
+    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_legacy.store.undo`.
     cdef dict touched_keys  # key -> its digest when fetched, or a bool once it was written
     cdef dict first_digests  # the digests that False has replaced there
     cdef bint has_written_by_call  # whether the handler has run a write with `node.call`

@@ -310,10 +310,10 @@ class ProgramSender(Sender):
         # A `logged` command is a write, which goes through the Raft log. A `local` one acts on one
         # node or connection. RAFT.ONCE can wrap only logged commands of the main table, so the
         # others here must not be sent again once they may have run.
-        if spec.local or (spec.logged and target):
+        if spec.local or (spec.write and target):
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
 
-        return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
+        return CommandKind(spec.write, not spec.write, spec.is_blocking)
 
     def _new_call(
         self, words: list[Any], kind: CommandKind, timeout: float | None, target: int

@@ -3,23 +3,20 @@ cimport cython
 from pyraft_fast._native._routing cimport Route
 
 
-cdef class Signature:
-    cdef public object spec
-    cdef public str name
-    cdef public Py_ssize_t least
-    cdef public Py_ssize_t most
-    cdef public bint write
-    cdef public bint read
-    cdef public bint needs_data
-    cdef public bint before_auth
-    cdef public bint is_internal
-    cdef public bint runs_program
-    cdef public object refusal
-    cdef public object grows
-    cdef public object unwrap
-    cdef public object prepare
-    cdef public object prepare_if
-    cdef public Route route
+cdef class GatedCommand:
+    cdef readonly object spec
+    cdef readonly str name
+    cdef readonly Py_ssize_t words_min
+    cdef readonly Py_ssize_t words_max
+    cdef readonly bint write
+    cdef readonly bint read
+    cdef readonly bint is_internal
+    cdef readonly object refusal
+    cdef readonly object grows
+    cdef readonly object unwrap
+    cdef readonly object prepare
+    cdef readonly object prepare_if
+    cdef readonly Route route
 
 
 cdef class Caller:
@@ -55,10 +52,10 @@ cdef class Gate:
     cdef public bint pauses_all, holds_handlers
 
     @cython.locals(route=Route, is_served=bint)
-    cpdef admit(self, Caller caller, Signature command, words)
-    cdef _check_permission(self, Caller caller, Signature command, words)
-    cdef _check_availability(self, Caller caller, Signature command, words)
-    cdef _check_memory_and_arguments(self, Caller caller, Signature command, words)
-    @cython.locals(command=Signature)
-    cdef _admit_wrapped(self, Caller caller, Signature wrapper, words)
+    cpdef admit(self, Caller caller, GatedCommand command, words)
+    cdef _check_permission(self, Caller caller, GatedCommand command, words)
+    cdef _check_availability(self, Caller caller, GatedCommand command, words)
+    cdef _check_memory_and_arguments(self, Caller caller, GatedCommand command, words)
+    @cython.locals(command=GatedCommand)
+    cdef _admit_wrapped(self, Caller caller, GatedCommand wrapper, words)
     cpdef unavailable(self)

@@ -4,7 +4,6 @@ Every command passes `Gate.admit`, whether a client, a transaction, a script, a 
 program sends it. The senders differ only in their `Caller`.
 """
 
-import sys
 import time
 from collections.abc import Callable
 from enum import Enum
@@ -13,8 +12,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast._commands.envelope import is_probe, replace_inner
 from pyraft_fast._commands.groups import GroupState, SiblingNodes
-from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
-from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._native._routing import Route
 from pyraft_fast._store.words import Handler, Words, arity_error
@@ -44,48 +42,40 @@ LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one,
 EVICTION_WAIT_SECONDS: Final = 4.0  # our clients take five seconds of silence for a dead node
 
 
-class Signature:
-    """The compiled part of a spec that the gate reads. `least` and `most` include the name."""
+class GatedCommand:
+    """A command as the gate sees it.
 
-    def __init__(self, name: str, least: int, most: int) -> None:
-        self.spec = UNDESCRIBED
+    Its fields have the names and meanings of the spec's. They are copies of those that the gate
+    reads for every call, since a C field is quicker. All others are read from `spec`.
+    """
+
+    def __init__(self, name: str, spec: CommandSpec, words_min: int, words_max: int) -> None:
+        """A command that is neither a read nor a write, and has no checks of its own."""
         self.name = name
-        self.least = least
-        self.most = most
+        self.spec = spec
+        self.words_min = words_min
+        self.words_max = words_max
         self.write = False
         self.read = False
-        self.needs_data = False  # SUBSCRIBE needs the data without being a read or a write
-        self.before_auth = False
-        self.runs_program = False  # a script, a handler or a machine, which may take any time
         self.is_internal = False  # only the program may call it
         self.refusal: RaftException | None = None  # for example, some nodes lack the command
         self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
         # Finds the command that this one wraps. It may raise RaftException.
-        self.unwrap: Callable[[Words], tuple[Signature | None, Words]] | None = None
+        self.unwrap: Callable[[Words], tuple[GatedCommand | None, Words]] | None = None
         # Checks the arguments of a write before the log, and completes them in place. It may raise.
         self.prepare: Callable[[list[Any]], None] | None = None
         # Selects the calls that need `prepare`. Without it, all do.
         self.prepare_if: Callable[[Words], Any] | None = None
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
-    def follow(self, spec: CommandSpec) -> None:
-        """Copy the fields of a spec."""
-        self.spec = spec
-        self.least = spec.least + 1
-        self.most = sys.maxsize if spec.most == ANY else spec.most + 1
-        self.write = spec.kind == WRITE
-        self.read = spec.kind == READ
-        self.needs_data = spec.needs_data
-        self.before_auth = spec.before_auth
-        self.is_internal = spec.is_internal
-        self.runs_program = spec.runs_script or spec.source is not Source.BUILT_IN
-
-
-def signature_of(spec: CommandSpec) -> Signature:
-    """Prepare a command for the gate."""
-    signature = Signature(spec.name, 0, 0)
-    signature.follow(spec)
-    return signature
+    @staticmethod
+    def of(spec: CommandSpec) -> GatedCommand:
+        """The command of a sender that runs the spec's function itself, as a script does."""
+        command = GatedCommand(spec.name, spec, spec.words_min, spec.words_max)
+        command.write = spec.write
+        command.read = spec.read
+        command.is_internal = spec.is_internal
+        return command
 
 
 class Caller:
@@ -123,7 +113,7 @@ class Caller:
             self.deadline = now + seconds
         return now < self.deadline
 
-    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+    def malformed(self, command: GatedCommand | None, words: Words) -> RaftException:
         """The error for an unknown command, or for the wrong number of words."""
         if command is not None:
             return arity_error(command.name)
@@ -136,7 +126,7 @@ class Caller:
         """The error for a command of a caller that has not logged in."""
         return NoAuth("Authentication required.")
 
-    def denial(self, command: Signature, words: Words) -> RaftException | None:
+    def denial(self, command: GatedCommand, words: Words) -> RaftException | None:
         """The error for a command that a restricted caller may not run."""
         return None
 
@@ -162,7 +152,7 @@ class RoutingRules(Protocol):
     def siblings(self) -> SiblingNodes | None:
         """None without `--groups`."""
 
-    def admit(self, caller: Caller, command: Signature, words: Words) -> Verdict: ...
+    def admit(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict: ...
     def unknown(self, words: Words) -> RaftException | None: ...
     def run_function(self, spec: CommandSpec, run: Handler, node: Any, words: Words) -> object: ...
 
@@ -233,7 +223,7 @@ class Gate:
         """Make the writes of the program's handlers wait, whoever sends them, or let them pass."""
         self.holds_handlers = holds
 
-    def admit(self, caller: Caller, command: Signature | None, words: Any) -> Verdict:
+    def admit(self, caller: Caller, command: GatedCommand | None, words: Any) -> Verdict:
         """Return None if the command may run now, WAIT, or the error that refuses it.
 
         `command` is None for an unknown name. A refused command has had no effect.
@@ -242,10 +232,10 @@ class Gate:
             verdict = self._check_startup(self.startup, caller, command, words)
             if verdict is not None:
                 return verdict
-        if not caller.is_authenticated and (command is None or not command.before_auth):
+        if not caller.is_authenticated and (command is None or not command.spec.before_auth):
             return caller.login_error()
         # Most commands need none of the steps, so each is called only if it could object.
-        if command is None or not command.least <= len(words) <= command.most:
+        if command is None or not command.words_min <= len(words) <= command.words_max:
             return self._malformed(caller, command, words)
         if command.refusal is not None or command.is_internal or caller.is_restricted:
             verdict = self._check_permission(caller, command, words)
@@ -277,12 +267,12 @@ class Gate:
             return self._check_memory_and_arguments(caller, command, words)
         return None
 
-    def _malformed(self, caller: Caller, command: Signature | None, words: Words) -> Verdict:
+    def _malformed(self, caller: Caller, command: GatedCommand | None, words: Words) -> Verdict:
         if command is None and self.router is not None and caller.is_client:
             return self.router.unknown(words) or caller.malformed(command, words)
         return caller.malformed(command, words)
 
-    def _check_permission(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+    def _check_permission(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict:
         if command.refusal is not None:
             return command.refusal
         if command.is_internal and caller.is_client:
@@ -291,10 +281,10 @@ class Gate:
             return caller.denial(command, words)
         return None
 
-    def _check_availability(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+    def _check_availability(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict:
         if caller.is_queueing:  # EXEC brings each command here again
             return None
-        if command.write or command.read or command.needs_data:
+        if command.write or command.read or command.spec.needs_data:
             if self.closed is not None:
                 return self.closed
             if self.loading:
@@ -306,7 +296,7 @@ class Gate:
         return None
 
     def _check_memory_and_arguments(
-        self, caller: Caller, command: Signature, words: Words
+        self, caller: Caller, command: GatedCommand, words: Words
     ) -> Verdict:
         """The last step, which a command takes only before its first run."""
         if self.is_full:
@@ -319,7 +309,7 @@ class Gate:
             return _prepare(command, words)
         return None
 
-    def _check_memory(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+    def _check_memory(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict:
         """All writes wait for eviction, since only running a script shows whether it grows."""
         if self.is_making_room and command.write:
             if caller.is_queueing:  # its EXEC waits
@@ -366,9 +356,9 @@ class Gate:
             replace_inner(words, [inner[0], *blanks])
         return None
 
-    def _check_probed(self, caller: Caller, command: Signature | None, words: Words) -> Verdict:
+    def _check_probed(self, caller: Caller, command: GatedCommand | None, words: Words) -> Verdict:
         """The write cannot run, so memory and arguments do not matter. The log checks its slot."""
-        if command is None or not command.least <= len(words) <= command.most:
+        if command is None or not command.words_min <= len(words) <= command.words_max:
             return self._malformed(caller, command, words)
         verdict = self._check_permission(caller, command, words)
         if verdict is not None:
@@ -395,7 +385,7 @@ class Gate:
         return self.closed or (still_loading() if self.loading else None)
 
     def _check_startup(
-        self, startup: Startup, caller: Caller, command: Signature | None, words: Words
+        self, startup: Startup, caller: Caller, command: GatedCommand | None, words: Words
     ) -> Verdict:
         is_read = command is not None and command.read
         needs_cluster = command is None or command.write or (is_read and not caller.reads_locally)
@@ -411,7 +401,7 @@ class Gate:
         """Return WAIT until the caller has waited for `seconds`, and then `error`."""
         return WAIT if caller.may_wait(self.clock(), seconds) else error
 
-    def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:
+    def _is_paused(self, caller: Caller, command: GatedCommand, words: Words) -> bool:
         if not (caller.is_client or caller.is_table_client):
             return False
         if self.clock() >= self.paused_until or self.closed is not None:
@@ -419,7 +409,7 @@ class Gate:
                 self.unpause()
             return False
         is_unpause = command.spec.chosen_by(words).name == "client|unpause"
-        return command.write or (self.pauses_all and not (is_unpause or command.before_auth))
+        return command.write or (self.pauses_all and not (is_unpause or command.spec.before_auth))
 
 
 def _prepare(command: Any, words: Any) -> RaftException | None:
@@ -432,7 +422,7 @@ def _prepare(command: Any, words: Any) -> RaftException | None:
     return None
 
 
-def _may_grow(command: Signature, words: Words) -> bool:
+def _may_grow(command: GatedCommand, words: Words) -> bool:
     try:
         return command.grows is not None and command.grows(words)
     except RaftException:

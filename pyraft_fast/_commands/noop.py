@@ -32,7 +32,7 @@ def idle[HandlerT: Own](answer: Own) -> Callable[[HandlerT], HandlerT]:
     """
 
     def decorate(handler: HandlerT) -> HandlerT:
-        mark(handler, idle=taking_words(answer))
+        mark(handler, noop=taking_words(answer))
         return handler
 
     return decorate

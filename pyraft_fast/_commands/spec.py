@@ -15,7 +15,7 @@ import inspect
 import re
 import sys
 import textwrap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sized
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property, partial, update_wrapper
@@ -25,7 +25,7 @@ from weakref import WeakKeyDictionary
 
 from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.fingerprint import bare, parse_source, read_source
-from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
+from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED, Keys, keys_of, limits_of
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._raw_text import TextReplies
 from pyraft_fast._output.loggers import get_logger
@@ -82,8 +82,8 @@ class CommandSpec:
     name: str = ""
     function: Callable[..., Any] = unbound
     kind: str = READ
-    least: int = 0  # arguments, without the name
-    most: int = ANY
+    words_min: int = 1  # words always include the name, so GET has 2
+    words_max: int = UNLIMITED
     source: Source = Source.HANDLER
     level: int = 1  # the agreement level that introduced it
     level_for: Callable[[Words], int] | None = None  # a later one for some calls, or else 0
@@ -131,14 +131,14 @@ class CommandSpec:
     # is the position of a wrapped command. Words for a container go through `Store.edit` or
     # `Keyspace.adapt` first.
     values: slice | Callable[[Words], slice] | int | None = None
-    prepare: Callable[[list[Any]], None] | None = None  # see `gate.Signature`
-    idle: Handler | None = None  # answers calls that change nothing; see `idle`
-    idle_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
-    idle_least: int = 0  # calls with fewer words never are; cheaper to test than `idle_if`
+    prepare: Callable[[list[Any]], None] | None = None  # see `gate.GatedCommand`
+    noop: Handler | None = None  # answers calls that change nothing; see the module `noop`
+    noop_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
+    noop_words_min: int = 0  # calls with fewer words never are; cheaper to test than `noop_if`
     # It changes nothing if its first key is absent, so its own handler answers such calls.
     needs_key: bool = False
-    weigh: Callable[[Any, Words], int] | None = None  # estimates the reply's size; see `reply_size`
-    weigh_least: int = 2  # calls with fewer words are not estimated
+    estimate_reply: Callable[[Any, Words], int] | None = None  # in bytes; see `reply_size`
+    estimate_words_min: int = 2  # calls with fewer words are not estimated
     may_wait: bool = False  # it may answer with `Wait`; see `blocking`
     waits_if: Callable[[Words], bool] | None = None  # which calls may, if not all
     give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
@@ -177,19 +177,28 @@ class CommandSpec:
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
 
     @property
-    def logged(self) -> bool:
+    def write(self) -> bool:
         return self.kind == WRITE
+
+    @property
+    def read(self) -> bool:
+        return self.kind == READ
 
     @property
     def local(self) -> bool:
         return self.kind in (LOCAL, CONNECTION)
 
     @property
+    def runs_program(self) -> bool:
+        """Whether it runs a script, a handler or a machine, which may take any time."""
+        return self.runs_script or self.source is not Source.BUILT_IN
+
+    @property
     def entry(self) -> list[Any]:
-        """Its entry in a handler table, where 0 sets no limit."""
-        flags = "a" if self.local else "we" if self.logged else "r"
+        """Its entry in a handler table."""
+        flags = "a" if self.local else "we" if self.write else "r"
         function = _FOR_PROGRAMS.get(self.function, self.function)
-        return [function, flags, self.least, max(0, self.most)]
+        return [function, flags, *entry_limits(self.words_min, self.words_max)]
 
     @property
     def is_envelope(self) -> bool:
@@ -221,7 +230,7 @@ class CommandSpec:
 
         It is -1 for a command without arguments, as in a handler table and in earlier releases.
         """
-        return self.least + 1 if self.most == self.least > 0 else -(self.least + 1)
+        return self.words_min if self.words_max == self.words_min > 1 else -self.words_min
 
     @property
     def is_blocking(self) -> bool:
@@ -261,9 +270,9 @@ class CommandSpec:
         uses_data = not self.local and group not in ("pubsub", "scripting")
         return f"{group} {self.kind if uses_data else ''}".split()
 
-    def fits(self, count: int) -> bool:
-        """Whether it accepts this many arguments."""
-        return self.least <= count and (self.most == ANY or count <= self.most)
+    def fits(self, words: Sized) -> bool:
+        """Whether it accepts this many words."""
+        return self.words_min <= len(words) <= self.words_max
 
     def chosen_by(self, words: Words) -> CommandSpec:
         """The spec of a call's subcommand. A missing or unknown one counts as its parent."""
@@ -276,7 +285,7 @@ class CommandSpec:
         chosen = self.chosen_by(words)
         if chosen is self:
             raise subcommand_error(self.name, words[1])
-        if not chosen.fits(len(words) - 1):
+        if not chosen.fits(words):
             raise arity_error(chosen.name)
         return chosen
 
@@ -321,6 +330,11 @@ def level_of(name: str) -> int:
     return SPECS.get(name, UNDESCRIBED).level
 
 
+def entry_limits(words_min: int, words_max: int) -> tuple[int, int]:
+    """Convert limits for a handler table, which counts arguments, and has 0 for no limit."""
+    return words_min - 1, 0 if words_max == UNLIMITED else words_max - 1
+
+
 def not_in_groups(words: Words) -> str:
     """The `group_refusal` of a command that never works with several groups."""
     return f"{str(words[0]).upper()} is not allowed in cluster mode"
@@ -357,7 +371,7 @@ def declared(function: Callable[..., object]) -> CommandSpec:
 
 
 def spec_for(
-    name: str, function: Callable[..., object], kind: str, least: int, most: int
+    name: str, function: Callable[..., object], kind: str, words_min: int, words_max: int
 ) -> CommandSpec:
     """The spec of a handler that runs under this name.
 
@@ -369,12 +383,13 @@ def spec_for(
         "name": name,
         "function": function,
         "kind": kind,
-        "least": least,
-        "most": most,
+        "words_min": words_min,
+        "words_max": words_max,
     }
     if ours is not None and ours.function is bare(function):
         fields["function"] = ours.function
-        is_same = (ours.kind, ours.least, ours.most or ANY) == (kind, least, most)
+        ours_max = UNLIMITED if ours.words_max == 1 else ours.words_max  # as its entry has it
+        is_same = (ours.kind, ours.words_min, ours_max) == (kind, words_min, words_max)
         return ours if is_same else replace(ours, **fields)
     if own.name:
         return replace(own, alias_of=own.name, level=1, events=None, subcommands={}, **fields)
@@ -382,8 +397,8 @@ def spec_for(
         fields |= {field: getattr(ours, field) for field in _INHERITED}
         fields["acl"] = " ".join(ours._subjects())
     else:
-        words = [f"argument{at}" for at in range(1, min(least, 8) + 1)]
-        fields["syntax"] = " ".join(words if most == least else [*words, "[argument ...]"])
+        words = [f"argument{at}" for at in range(1, min(words_min, 9))]
+        fields["syntax"] = " ".join(words if words_max == words_min else [*words, "[argument ...]"])
         fields["summary"] = "A handler of this program."
         fields["acl"] = own.acl or ("" if kind == LOCAL else kind)
     fields |= _documented(name, own.adapts or function)
@@ -438,8 +453,9 @@ def _parsed(syntax: str, summary: str, fields: dict[str, Any], parent: str = "")
     name, _, rest = syntax.partition(" ")
     arguments = syntax if parent else rest  # a subcommand's name is its parent's first argument
     name = f"{parent}|{name}".lower() if parent else name.lower()
-    least, most = limits_of(arguments)
-    fields = {"most": most, "keys": keys_of(arguments), "source": Source.BUILT_IN, **fields}
+    words_min, words_max = limits_of(arguments)
+    implied = {"words_min": words_min, "words_max": words_max, "keys": keys_of(arguments)}
+    fields = {**implied, "source": Source.BUILT_IN, **fields}
     passed_on = ("kind", "group", "since", "access", "inline", "harmless", "leaderless")
     shared = {field: fields[field] for field in passed_on if field in fields}
     shared["acl"] = fields.get("acl") or None
@@ -447,16 +463,14 @@ def _parsed(syntax: str, summary: str, fields: dict[str, Any], parent: str = "")
         usage.partition(" ")[0].lower(): _parsed(usage, text, shared | more, name)
         for usage, text, more in fields.pop("subcommands", ())
     }
-    return CommandSpec(
-        name=name, least=least, syntax=rest, summary=summary, subcommands=subcommands, **fields
-    )
+    return CommandSpec(name=name, syntax=rest, summary=summary, subcommands=subcommands, **fields)
 
 
-def _answer_if_absent(handler: Handler, idle: Handler | None, context: Any, words: Words) -> object:
-    """The `idle` function of a command that `needs_key`. `idle` is for keys that exist."""
+def _answer_if_absent(handler: Handler, noop: Handler | None, context: Any, words: Words) -> object:
+    """The `noop` of a command that `needs_key`. The given `noop` is for keys that exist."""
     if context.store.is_absent(words[1]):
         return handler(context, words)
-    return NotImplemented if idle is None else idle(context, words)
+    return NotImplemented if noop is None else noop(context, words)
 
 
 class Commands(dict[str, CommandSpec]):
@@ -498,7 +512,7 @@ class Commands(dict[str, CommandSpec]):
         def add(handler: HandlerT) -> HandlerT:
             spec = _parsed(syntax, summary, {"function": handler, **fields})
             if spec.needs_key:
-                spec = replace(spec, idle=partial(_answer_if_absent, handler, spec.idle))
+                spec = replace(spec, noop=partial(_answer_if_absent, handler, spec.noop))
             self[spec.name] = SPECS[spec.name] = _DECLARED[handler] = spec
             if spec.group in _WRAPPED_GROUPS:
                 wrapper = update_wrapper(

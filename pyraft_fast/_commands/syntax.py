@@ -1,17 +1,18 @@
-"""Reads the syntax of a command, which gives its number of arguments and the places of its keys.
+"""Reads the syntax of a command, which gives its number of words and the places of its keys.
 
 A syntax is written as in a manual: UPPER CASE tokens, `[optional]` parts, alternatives `a|b` inside
 `<>` or `[]`, and `...` to repeat the previous part.
 """
 
 import re
+import sys
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._store.words import Words, integer
 from pyraft_fast.errors import CommandError
 
-ANY: Final = -1  # number of words
+UNLIMITED: Final = sys.maxsize  # the `words_max` of a command that takes any number
 KEY_WORDS: Final = frozenset({"key", "newkey", "source", "destination", "shardchannel"})
 _PIECE: Final = re.compile(r"\[[^\]]*\]|<[^>]*>|\S+")
 
@@ -60,11 +61,14 @@ def pieces(syntax: str) -> list[str]:
 
 
 def limits_of(syntax: str) -> tuple[int, int]:
-    """Return the fewest and most arguments of a syntax. Optional parts lift the upper limit."""
+    """Return `words_min` and `words_max`: the words of a syntax, and one for the command's name.
+
+    Optional parts lift the upper limit.
+    """
     needed = [piece for piece in pieces(syntax) if piece != "..." and piece[0] != "["]
     ways = [[len(way.split()) for way in piece.strip("<>").split("|")] for piece in needed]
-    least, most = sum(map(min, ways)), sum(map(max, ways))
-    return least, most if needed == pieces(syntax) else ANY
+    words_min, words_max = 1 + sum(map(min, ways)), 1 + sum(map(max, ways))
+    return words_min, words_max if needed == pieces(syntax) else UNLIMITED
 
 
 def keys_of(syntax: str) -> Keys:

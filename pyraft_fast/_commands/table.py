@@ -16,7 +16,7 @@ from typing import Any, Final
 from pyraft_fast._commands.fingerprint import bare
 from pyraft_fast._commands.handlers.signatures import entry_of
 from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec, declared, spec_for
-from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.words import Words, cited
 from pyraft_fast.errors import CommandError
@@ -45,7 +45,7 @@ def spec_of(name: str, entry: Any) -> CommandSpec:
     """The spec of an entry in a handler table."""
     function, flags, least, most = entry
     kind = LOCAL if "a" in flags else READ if _LOGGED.isdisjoint(flags) else WRITE
-    return spec_for(name, function, kind, least, most if most > 0 else ANY)
+    return spec_for(name, function, kind, least + 1, most + 1 if most > 0 else UNLIMITED)
 
 
 class HandlerEntry(list[Any]):

@@ -16,6 +16,7 @@ from dataclasses import KW_ONLY, MISSING, dataclass, field, fields
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast import common
+from pyraft_fast._base.event_classes import ALL_EVENTS
 from pyraft_fast._base.limits import (
     BULK_BYTES_MAX,
     CLIENTS_MAX,
@@ -54,7 +55,6 @@ from pyraft_fast.read_level import parse_level
 # program has put into `node.data` before the start.
 INITIAL_VALUES: Final = "node.data"
 COMMANDS_MAX: Final = 2**63 - 1  # as the upper end of a range, it stands for no limit
-EVENTS: Final = "g$lshzxetd"  # the classes of keyspace notifications that A stands for
 UNITS: Final = {
     "b": 1, "k": 1000, "kb": 1 << 10, "m": 10**6, "mb": 1 << 20, "g": 10**9, "gb": 1 << 30,
     "ki": 1 << 10, "kib": 1 << 10, "mi": 1 << 20, "mib": 1 << 20, "gi": 1 << 30, "gib": 1 << 30,
@@ -208,11 +208,13 @@ def _event_letters(value: object) -> str:
     A does not include n (new keys) or m (misses). K and E choose the channels to publish on.
     """
     given = _text(value)
-    if not set(given) <= set("A" + EVENTS + "nKEm"):
+    if not set(given) <= set("A" + ALL_EVENTS + "nKEm"):
         raise ConfigError("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
-    wanted = set(given.replace("A", EVENTS))
+    wanted = set(given.replace("A", ALL_EVENTS))
     classes = (
-        "A" if wanted.issuperset(EVENTS) else "".join(event for event in EVENTS if event in wanted)
+        "A"
+        if wanted.issuperset(ALL_EVENTS)
+        else "".join(event for event in ALL_EVENTS if event in wanted)
     )
     return classes + "".join(letter for letter in "nKEm" if letter in wanted)
 

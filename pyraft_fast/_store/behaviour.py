@@ -2,7 +2,7 @@
 
 A node must replay an old log exactly as its release did, bugs included. To keep that code out of
 the commands, they call `store.behaviour` for each such step. For an old level, that is a subclass
-from `_legacy.commands.behaviours`. The methods here are trivial, and ignore some arguments, because
+from `_legacy.store.behaviours`. The methods here are trivial, and ignore some arguments, because
 they exist to be overridden.
 
 The store holds this object, rather than the dispatch table, because a program's handler may call a

@@ -17,12 +17,11 @@ from itertools import chain
 from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._base.limits import DATABASES_MAX, NAME_LENGTH_MAX
-from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._native._keyspace import DigestedCommand, Outcome
 from pyraft_fast._store.codes import DATABASE
 from pyraft_fast._store.full_checks import FullChecks
 from pyraft_fast._store.handler_warnings import HandlerWarnings
-from pyraft_fast._store.interfaces import OnceSessions
+from pyraft_fast._store.interfaces import NamedDatabases, OnceSessions
 from pyraft_fast._store.repairs import Repairs
 from pyraft_fast._store.scans import ScannedDatabase, Scans
 from pyraft_fast._store.targets import database_of
@@ -78,6 +77,7 @@ class Databases[StoreT: OwnedDatabase]:
     """All databases of one node. Each store is created when it is first entered."""
 
     __slots__ = (
+        "_attached",
         "_main",
         "_others",
         "_store_names",
@@ -90,7 +90,6 @@ class Databases[StoreT: OwnedDatabase]:
         "once",
         "repairs",
         "seed",
-        "users",
         "warnings",
     )
 
@@ -104,7 +103,7 @@ class Databases[StoreT: OwnedDatabase]:
         self.is_digesting = False  # true while an entry is applied whose changes are digested
         self.may_have_aliases = False  # only handlers below level 12 make them; see `aliases`
         self.once: OnceSessions  # the record of retried writes; the applier sets it
-        self.users = Users(self)
+        self._attached: dict[object, Any] = {}  # by class; see `attached`
         self.repairs = Repairs(self)
         self.warnings = HandlerWarnings()
         self.full_checks = FullChecks(main.outcome, self.warnings)
@@ -114,6 +113,16 @@ class Databases[StoreT: OwnedDatabase]:
 
     def attach_once(self, once: OnceSessions) -> None:
         self.once = once
+
+    def attached[T](self, kind: Callable[[NamedDatabases], T]) -> T:
+        """The node's one object of a class that keeps its state in named stores, such as `Users`.
+
+        Such classes belong to later layers, so each is built when one of those first asks for it.
+        """
+        found: T | None = self._attached.get(kind)
+        if found is None:  # two threads may get here, and `setdefault` gives both the same
+            found = self._attached.setdefault(kind, kind(self))
+        return found
 
     def __len__(self) -> int:
         """The number of stores that have been created."""

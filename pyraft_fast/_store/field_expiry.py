@@ -16,9 +16,9 @@ import sys
 from collections.abc import Hashable, Iterable
 from typing import Any, Final, Protocol
 
-from pyraft_fast._commands.notifications.changes import KeyObservers
 from pyraft_fast._native._deadlines import FieldDeadlines
 from pyraft_fast._store.interfaces import Database
+from pyraft_fast._store.observers import KeyObservers
 from pyraft_fast._store.types.hashes import ExpiringHash
 from pyraft_fast._store.watches import Watches
 

@@ -35,9 +35,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.notifications.changes import KeyObservers
-from pyraft_fast._commands.notifications.channels import Channels
-from pyraft_fast._legacy.commands.behaviours import OLD_BEHAVIOURS
+from pyraft_fast._legacy.store.behaviours import OLD_BEHAVIOURS
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._elements import count_present
 from pyraft_fast._native._entry import Packed
@@ -48,6 +46,7 @@ from pyraft_fast._store.agreement import Agreement
 from pyraft_fast._store.aliases import dump_aliases, load_alias
 from pyraft_fast._store.background_jobs import BackgroundJobs
 from pyraft_fast._store.behaviour import Behaviour
+from pyraft_fast._store.channels import Channels
 from pyraft_fast._store.codes import (
     ABSENT,
     ALIAS,
@@ -70,6 +69,7 @@ from pyraft_fast._store.handler_warnings import DECODED_VALUES, HandlerWarnings
 from pyraft_fast._store.interfaces import Key as Key
 from pyraft_fast._store.libraries import Libraries
 from pyraft_fast._store.mistakes import DURATION_AS_DEADLINE
+from pyraft_fast._store.observers import KeyObservers
 from pyraft_fast._store.scans import Scans
 from pyraft_fast._store.script_cache import ScriptCache
 from pyraft_fast._store.types import (

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from pyraft_fast._legacy.commands.value_check import OldChecker
+from pyraft_fast._legacy.store.value_check import OldChecker
 from pyraft_fast._native._keyspace import JournaledHandler, WriteHandler
 from pyraft_fast._store import rules
 from pyraft_fast._store.handler_checker import HandlerChecker

@@ -7,7 +7,7 @@ that `mark` attaches. A `MachineCommand` builds those for a method such as `Orde
 A read goes from its handler to the switch. A caller's write uses only the handler's hooks:
 
 1. On the caller's node, the hook `prepare` validates and completes the arguments.
-2. The hook `idle` may try the write there, in a *dry run* that stores nothing. If the write would
+2. The hook `noop` may try the write there, in a *dry run* that stores nothing. If the write would
    change nothing, the server answers it like a read, with the same proof that its data are current.
 3. Otherwise it goes to the leader, whose *executor* asks the switch for the run.
 
@@ -161,7 +161,7 @@ class MachineCommand:
             preparation = Preparation(self._lineage, self._executor, self._methods, version)
             mark(handler, prepare=preparation.hook(), grows=method.grows)
             if method.waits or method.is_idle:
-                mark(handler, idle=self._dry_run)
+                mark(handler, noop=self._dry_run)
         if self._is_repair:
             mark(handler, acl=ADMIN, grows=repairs.may_grow)
         self._mark_for_old_logs(handler, version)

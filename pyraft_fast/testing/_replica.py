@@ -28,7 +28,7 @@ from typing import Any, Protocol, cast
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._native._system import MARK_BYTES
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.engine_calls import NOT_RUNNING, EngineCalls
 from pyraft_fast._server.process.engine_requests import OperatorRequests
@@ -135,14 +135,9 @@ class SimulatedCalls(EngineCalls):
         if name == "changes" and not replica.role.serving and self._replica.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
 
-        command = BoundCommand(
-            name,
-            lambda node, words: function(),
-            1,
-            UNLIMITED,
-            self._replica.front.dispatch_table.failures,
+        command = BoundCommand.for_function(
+            name, function, self._replica.front.dispatch_table.failures
         )
-        command.read = True
 
         # `waits.begin` runs the command on target 0, the main table. If the command blocks, `waits`
         # runs it again whenever the data change.

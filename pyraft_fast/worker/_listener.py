@@ -13,11 +13,11 @@ import time
 from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import LEADERLESS_SECONDS_MAX
-from pyraft_fast._commands.acl.users import DEFAULT, Users
+from pyraft_fast._commands.acl.users import DEFAULT, Users, users_of
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, no_auth
-from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
+from pyraft_fast._commands.gate import WAIT, Caller, GatedCommand
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import http_error, is_http, unknown_command
 from pyraft_fast._output.loggers import get_logger
@@ -127,7 +127,7 @@ class Listener:
             self._node.check_peer(sock)
         except Denied as error:
             # The password may be in a part of the log that the node has not applied yet.
-            is_sure = self._node.store.databases.users.are_current.is_set()
+            is_sure = users_of(self._node.store).are_current.is_set()
             self._worker.p.open_io(sock).write(error if is_sure else Loading(_NOT_CURRENT))
             return False
         return True
@@ -180,7 +180,7 @@ class WorkerCaller(Caller):
         self._name = DEFAULT
         self.is_authenticated = users.lets_in
 
-    def denial(self, command: Signature, words: Any) -> RaftException | None:
+    def denial(self, command: GatedCommand, words: Any) -> RaftException | None:
         """Return NoPerm unless the user still exists and is allowed everything.
 
         ACL rules cannot tell what the commands on a worker's own port do.
@@ -219,7 +219,7 @@ class WorkerCaller(Caller):
 def serve(worker: Any, node: WorkerHost, sock: socket.socket) -> None:
     """Read, run and answer the commands of one connection until either side ends it."""
     pio = worker.p.open_io(sock)
-    users = node.store.databases.users
+    users = users_of(node.store)
     caller = None
     try:
         while not worker.shutdown_flag:
@@ -232,7 +232,7 @@ def serve(worker: Any, node: WorkerHost, sock: socket.socket) -> None:
                 continue
             spec = worker.table.resolve(str(words[0]))
             if isinstance(pio, resp_io):
-                pio.source = None if spec is None else signature_of(spec)
+                pio.source = None if spec is None else GatedCommand.of(spec)
             if not users.are_current.wait(_READ_SECONDS):
                 pio.write(Loading(_NOT_CURRENT))
                 continue
@@ -255,12 +255,12 @@ def _answer(
     worker: Any, node: WorkerHost, caller: WorkerCaller, spec: CommandSpec | None, words: Any
 ) -> Any:
     """The reply to one command, errors included."""
-    if (spec is None or not spec.fits(len(words) - 1)) and is_http(words):
+    if (spec is None or not spec.fits(words)) and is_http(words):
         return {"quit_after_send": http_error()}
     if spec is None or not caller.is_authenticated:
         return caller.greet(words)
     gate = node.command_gate
-    command = signature_of(spec)
+    command = GatedCommand.of(spec)
     caller.deadline = 0.0
     while (refusal := gate.admit(caller, command, words)) is WAIT:
         if worker.shutdown_flag:

@@ -38,7 +38,7 @@ PONG: Final = Status("PONG")
     "PING [message]",
     "1.0.0",
     "Returns PONG or the message.",
-    most=1,
+    words_max=2,
     group="connection",
     fast=True,
     before_joining=True,

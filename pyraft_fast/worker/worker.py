@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.table import CALLBACKS, HandlerDict, Table
 from pyraft_fast._config.passwords import passwords_in
 from pyraft_fast._config.settings import Settings
@@ -174,7 +175,7 @@ class Worker:
         pio = (self.p or RespProtocol()).open_io(sock)
         try:
             # While the password is being changed, the leader may know only one of ours.
-            text = None if owner is None else owner.store.databases.users.own_password
+            text = None if owner is None else users_of(owner.store).own_password
             for password in passwords_in(text) if text else ():
                 pio.write(["auth", password])
                 if not isinstance(pio.read(), Exception):  # if all fail, the command will too

@@ -94,14 +94,6 @@ LAYERS: dict[str, set[str]] = {
 # A layer that may import the commands may also import the data that they work on.
 LAYERS |= {name: below | {"_store"} for name, below in LAYERS.items() if "_commands" in below}
 
-# The only imports against the layers: a store builds its users and its observers itself.
-UPWARD = {
-    ("_store.databases", "_commands.acl.users"),
-    ("_store.field_expiry", "_commands.notifications.changes"),
-    ("_store.store", "_commands.notifications.changes"),
-    ("_store.store", "_commands.notifications.channels"),
-}
-
 # Within these packages, a folder or module imports only those before it. Three modules of
 # `machine_writes` have places of their own, because the proposer and the applier are built on them.
 ORDERS = {
@@ -190,10 +182,7 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
 
 def layer_of(module: str) -> str:
     module = module.replace("_legacy.machines", "machines").replace("_legacy.server", "_server")
-    module = module.replace("_legacy.ready", "ready")
-    module = re.sub(
-        r"^_legacy\.commands\.(behaviours|stripping|undo|value_check)", "_store", module
-    )
+    module = module.replace("_legacy.ready", "ready").replace("_legacy.store", "_store")
     module = re.sub(r"^_legacy\.(commands|rules)", "_commands", module)
     matches = [name for name in LAYERS if f"{module or '__init__'}.".startswith(f"{name}.")]
     assert matches, f"{module} belongs to no layer"
@@ -207,7 +196,6 @@ def test_layers_import_only_what_they_may() -> None:
         for layer in [layer_of(name_of(path))]
         for target, line in arrows(path)
         if layer_of(target) not in {layer, *BASE, *LAYERS[layer]}
-        and (name_of(path), target) not in UPWARD
     ]
     assert not wrong
 

@@ -31,9 +31,6 @@ RECORDS = {
     "_server.clients.program.calls": "Call",
     "_server.dispatch.rounds": "ReadGroup",
     "_server.writes.batches": "OpenBatch SentBatch",
-    # A command, while it is built, and its scores afterwards
-    "_commands.gate": "Signature",
-    "_server.dispatch.bound_command": "BoundCommand",
     # What groups replicate and report
     "_server.groups.state": "State Move Import Directory Listing",
     "_server.groups.topology": "Report",
@@ -47,6 +44,7 @@ ATTRIBUTES = {
     # These are assigned for every command, entry or turn, where a call would cost instructions.
     "caller.deadline", "program.deadline", "caller.heard_at", "changes.deferred", "raft.steady_ms",
     "tracker.is_applying", "flow.sent_bytes", "flow.unsent_bytes",
+    "command.noop_score", "command.noop_rest", "command.digested",
     # Parts of a request, a reply or a job that is not handed over yet
     "answer.resolver_thread_id", "future.resolver_thread_id", "call.read_mode", "read.read_mode",
     "job.first_index", "job.is_quiet", "job.may_wait", "proposal.code", "proposal.time_ms",

@@ -13,14 +13,14 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._commands.spec import CONNECTION, LOCAL, CommandSpec, Source
 from pyraft_fast._native import _entry, _resp
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.clients.features.transactions import Transaction, discard
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.sockets.dispatcher import Dispatcher
-from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand, Hooks
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.dispatch.requester import Requester
@@ -31,6 +31,7 @@ from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.channels import Channels
 from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
@@ -281,15 +282,26 @@ class ScriptedNode:
         return lambda *values: self.log.append((name, *values))
 
     def command(self, name: str) -> BoundCommand:
-        kind, least, most = TABLE[name]
-        command = BoundCommand(name, partial(self.handle, name), least, most, {name: 1})
-        command.write, command.read = kind == "write", kind == "read"
-        command.before_auth = name in ("auth", "hello")
-        command.noop = self.idle if name == "once" else None
+        kind, words_min, words_max = TABLE[name]
+        spec = CommandSpec(
+            name,
+            partial(self.handle, name),
+            kind={"at_once": CONNECTION, "alone": LOCAL}.get(kind, kind),
+            words_min=words_min,
+            words_max=words_max,
+            source=Source.BUILT_IN,
+            at_once=kind == "at_once",
+            before_auth=name in ("auth", "hello"),
+            estimate_words_min=2 if name == "swap" else 3,
+        )
+        if spec.kind == CONNECTION:
+            return BoundCommand.for_connection(spec, {name: 1})
+        hooks = Hooks(
+            noop=self.idle if name == "once" else None,
+            estimate_reply=self.weigh if name in ("swap", "add") else None,
+        )
+        command = BoundCommand.for_calls(spec, spec.function, {name: 1}, hooks=hooks)
         command.noop_score = 40  # its writes are taken for idle at first
-        command.estimate_reply = self.weigh if name in ("swap", "add") else None
-        command.estimate_least = 2 if name == "swap" else 3
-        command.connection, command.at_once = kind in ("connection", "at_once"), kind == "at_once"
         return command
 
     # Called by the loop

@@ -33,7 +33,7 @@ class Catalogue:
     def fits(self, words: Words) -> bool:
         """Whether a known command has a valid number of arguments."""
         spec = self.look_up(str(words[0]).lower())
-        return spec is not None and spec.fits(len(words) - 1)
+        return spec is not None and spec.fits(words)
 
     def commands(self) -> dict[str, CommandSpec]:
         """Every command, sorted by name."""

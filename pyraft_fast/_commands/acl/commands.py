@@ -25,7 +25,7 @@ from pyraft_fast._commands.acl.user import (
     hashed,
     merged,
 )
-from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users
+from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users, users_of
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import siblings_of
 from pyraft_fast._commands.raft_spellings import respelled
@@ -113,7 +113,7 @@ class AclAdmin:
     """The subcommands of ACL."""
 
     def __init__(self, node: AdminHost) -> None:
-        self.users: Users = node.store.databases.users
+        self.users: Users = users_of(node.store)
         self.catalogue = Catalogue(node.worker.table)
         self._node = node
 
@@ -237,13 +237,12 @@ def _shown(rules: Rules) -> dict[str, str]:
     }
 
 
-# Each subcommand's function, and its fewest and most words (0: no limit)
 SUBCOMMANDS: Final = (
-    sub("CAT [category]", "Lists categories, or the commands of one.", AclAdmin.cat, most=2),
-    sub("GENPASS [bits]", "Returns a random password.", AclAdmin.genpass, most=2),
+    sub("CAT [category]", "Lists categories, or the commands of one.", AclAdmin.cat, words_max=3),
+    sub("GENPASS [bits]", "Returns a random password.", AclAdmin.genpass, words_max=3),
     sub("HELP", "Lists the subcommands.", AclAdmin.help),
     sub("WHOAMI", "Returns the connection's user.", AclAdmin.whoami, inline=True),
-    sub("LOG [count|RESET]", "Lists recent refusals.", AclAdmin.log, most=2, acl=ADMIN),
+    sub("LOG [count|RESET]", "Lists recent refusals.", AclAdmin.log, words_max=3, acl=ADMIN),
     sub("SAVE", "Writes nothing; users are kept in the log.", AclAdmin.save, acl=ADMIN),
     sub("LOAD", "Reads this node's ACL file again.", AclAdmin.load, acl=ADMIN),
     sub("LIST", "Lists users with their rules.", AclAdmin.show_all, acl=ADMIN, needs_data=True),
@@ -263,7 +262,7 @@ SUBCOMMANDS: Final = (
 )
 def do_acl(node: AdminHost, words: Words) -> object:
     chosen = COMMANDS["acl"].chosen_by(words)
-    if chosen.least < chosen.most < len(words) - 1:
+    if chosen.words_min < chosen.words_max < len(words):
         raise CommandError(
             f"unknown subcommand or wrong number of arguments for '{words[1].lower()}'. Try ACL "
             "HELP."

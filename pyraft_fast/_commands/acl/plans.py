@@ -13,23 +13,29 @@ PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
 
 
 class Plan:
-    """Checks the keys of a command that a user may run. `least` and `most` count words."""
+    """Checks the keys of a command that a user may run."""
 
-    __slots__ = ("first", "fits", "last", "least", "most", "step")
+    __slots__ = ("first", "fits", "last", "step", "words_max", "words_min")
 
-    def __init__(self, spec: CommandSpec, fits: list[Callable[[str], bool]] | None) -> None:
+    def __init__(
+        self,
+        spec: CommandSpec,
+        fits: list[Callable[[str], bool]] | None,
+        words_min: int,
+        words_max: int,
+    ) -> None:
         keys = spec.data_keys
         self.first = keys.first
         self.last = keys.last
         self.step = keys.step if fits is not None else 0
         self.fits = fits or []
-        self.least = 0
-        self.most = 0
+        self.words_min = words_min
+        self.words_max = words_max
 
     def allows(self, words: list[str]) -> bool:
         """Whether this call is certainly allowed."""
         count = len(words)
-        if not self.least <= count <= self.most:
+        if not self.words_min <= count <= self.words_max:
             return False
         if not self.step:
             return True
@@ -43,14 +49,12 @@ class Plan:
         return True
 
 
-def plan_of(user: User, spec: CommandSpec, least: int, most: int) -> Plan | None:
+def plan_of(user: User, spec: CommandSpec, words_min: int, words_max: int) -> Plan | None:
     """Return a plan for a command, or None if it needs the full rules."""
     if spec.subcommands or spec.machine or spec.has_any_key or spec.find_keys or spec.channels:
         return None
     if spec.keys.count_at or spec.keys.behind or spec.is_envelope or not user.own.may_run(spec):
         return None
     is_clear = len(spec.accesses) == 1 and spec.access_for is None
-    plan = Plan(spec, user.own.fits_for(spec.accesses[0] if is_clear else BOTH))
-    plan.least = least
-    plan.most = most
-    return plan
+    fits = user.own.fits_for(spec.accesses[0] if is_clear else BOTH)
+    return Plan(spec, fits, words_min, words_max)

@@ -14,7 +14,7 @@ from typing import Final
 from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.acl.refusals import refused, refused_in_script
 from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
-from pyraft_fast._commands.acl.users import Users
+from pyraft_fast._commands.acl.users import Users, users_of
 from pyraft_fast._commands.growth import of_wrapped
 from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
 from pyraft_fast._store.store import Context
@@ -31,7 +31,7 @@ def wrapper_of(name: str) -> str:
     spec = SPECS.get(name)
     if spec is None or not spec.runs_script or name in (AS, AS_READER):
         return ""
-    return AS if spec.logged else AS_READER
+    return AS if spec.write else AS_READER
 
 
 def signature_of(users: Users, user: User) -> str:
@@ -70,7 +70,7 @@ def may_call(user: User | None, words: Words) -> bool:
     command = SPECS.get(words[0].lower())
     if command is None:
         raise ValueError("Invalid command passed to redis.acl_check_cmd()")
-    if len(words) <= command.least:
+    if len(words) < command.words_min:
         raise ValueError("Wrong number of args for redis.acl_check_cmd()")
     return user is None or user.denial(built_in(words), words) is None
 
@@ -78,7 +78,7 @@ def may_call(user: User | None, words: Words) -> bool:
 def _user_of(context: Context, name: str) -> User | None:
     if "\n" in name and len(name) <= 2 * USER_CHARS_MAX:
         return _signed_by(name)
-    return context.store.databases.users.find(name)
+    return users_of(context.store).find(name)
 
 
 def run_as(context: Context, words: Words, wrapper: str, user: User | None) -> object:
@@ -88,7 +88,7 @@ def run_as(context: Context, words: Words, wrapper: str, user: User | None) -> o
     if wrapper_of(script) != wrapper:
         raise CommandError(f"{wrapper.upper()} carries no '{script[:128]}'")
     command = SPECS[script]
-    if not command.fits(len(wrapped) - 1):
+    if not command.fits(wrapped):
         raise arity_error(script)
     if user is None:
         raise NoPerm(f"user '{name[:128]}' no longer exists")

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from pyraft_fast._commands.acl.user import KEY, Denial, Rules, User, key_text, knows_all
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.signed_names import with_signature, without_signature
@@ -50,7 +51,7 @@ def scope_signature(user: User, spec: CommandSpec, words: Words) -> str:
         return " ".join([user.name, *(rules.shown_channels() for rules in sets)])
     if spec.lists_names and "info" in (spec.name, spec.alias_of):  # its details may quote any value
         return "" if user.may_see_all_data else user.name
-    access = READS if spec.lists_names or not (spec.logged or spec.local) else BOTH
+    access = READS if spec.lists_names or not (spec.write or spec.local) else BOTH
     if any(rules.may_use_all(access) for rules in sets):
         return ""
     return " ".join([user.name, *(rules.shown_keys() for rules in sets)])
@@ -172,7 +173,7 @@ def run_checked(
 
 def scoped(host: ScopeHost, spec: CommandSpec, signature: str) -> CommandSpec:
     """The spec of a signed command. Its functions get the words that the client has sent."""
-    scope = Scope(signature, host.store.databases.users.denied_to_handler)
+    scope = Scope(signature, users_of(host.store).denied_to_handler)
 
     def run(function: Handler, node: Any, words: Words) -> object:
         result = run_checked(host, scope, spec, function, node, without_signature(words))
@@ -183,7 +184,7 @@ def scoped(host: ScopeHost, spec: CommandSpec, signature: str) -> CommandSpec:
     return replace(
         spec,
         function=partial(run, spec.function),
-        idle=spec.idle and partial(run, spec.idle),
+        noop=spec.noop and partial(run, spec.noop),
         give_back=spec.give_back and partial(_give_back, spec.give_back),
         is_internal=True,
     )

@@ -20,6 +20,7 @@ from pyraft_fast._commands.acl.denials import HANDLER, SCRIPT, Denials
 from pyraft_fast._commands.acl.user import Denial, User, hash_of, knows_all
 from pyraft_fast._config.passwords import passwords_in, trim
 from pyraft_fast._store.interfaces import Database, NamedDatabases
+from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException, WrongPass
 from pyraft_fast.future import Future
@@ -241,6 +242,11 @@ class Users:
         if user is None or not _accepts(user, password):
             raise WrongPass("invalid username-password pair or user is disabled.")
         return user
+
+
+def users_of(store: Store) -> Users:
+    """The users of the node that a store belongs to."""
+    return store.databases.attached(Users)
 
 
 def _accepts(user: User, text: str) -> bool:

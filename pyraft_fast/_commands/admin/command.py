@@ -43,8 +43,8 @@ def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
     categories = spec.categories
     flags = {
         # A repair is not in @write, but our clients need the flag to send it only once.
-        "write": "write" in categories or (spec.machine and spec.logged),
-        "readonly": "read" in categories or (spec.runs_script and not spec.logged),
+        "write": "write" in categories or (spec.machine and spec.write),
+        "readonly": "read" in categories or (spec.runs_script and not spec.write),
         "denyoom": "write" in categories and whole.grows is True,
         "admin": "admin" in categories and "fast" not in categories,  # not ROLE or LASTSAVE
         "pubsub": "pubsub" in categories,

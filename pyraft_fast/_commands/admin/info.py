@@ -57,7 +57,6 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import DOWN_MS
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._output.public_figures import SUMMARIES, public_figures
 from pyraft_fast._output.statistics import (
@@ -67,6 +66,7 @@ from pyraft_fast._output.statistics import (
     machine_write_times,
     other_stats,
 )
+from pyraft_fast._store.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import Words, arity_error, subcommand_error
 from pyraft_fast.errors import CommandError, printable

@@ -14,7 +14,7 @@ COMMANDS: Final = Commands("cluster")
     "RAFT.PURGE <REMAINS|STATUS|START index>",
     "0.11.0",
     "Removes deleted data from this node's files, for pyraft-fast purge.",
-    most=2,
+    words_max=3,
     acl=ADMIN,
     complexity=ALL_KEYS,
 )

@@ -23,7 +23,7 @@ from pyraft_fast._commands.spec import (
     not_in_groups,
     sub,
 )
-from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._store import rules
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.codes import freeze
@@ -91,7 +91,7 @@ def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> object:
     "CHECKPOINT",
     "0.1.0",
     "Writes a snapshot and waits for it.",
-    most=ANY,
+    words_max=UNLIMITED,
     acl=ADMIN,
     complexity=ALL_KEYS,
 )
@@ -109,7 +109,7 @@ def do_checkpoint(node: AdminHost, words: Words) -> Future:
     "BGSAVE [SCHEDULE]",
     "1.0.0",
     "Starts to write a snapshot.",
-    most=1,
+    words_max=2,
     acl=ADMIN,
     complexity=ALL_KEYS,
 )
@@ -156,7 +156,7 @@ def do_upgrade(node: AdminHost, words: Words) -> int:
     "Clears warnings, ends suspensions or removes unstorable values.",
     group="cluster",
     level=5,
-    most=1,
+    words_max=2,
     grows=False,
     acl=ADMIN,
 )
@@ -200,7 +200,7 @@ def do_versions(node: AdminHost, words: Words) -> object:
     "0.4.0",
     "Shows the state of a typed machine as JSON.",
     group="cluster",
-    most=4,
+    words_max=5,
     pages=True,
     acl=ADMIN,
     has_slot=False,
@@ -217,7 +217,7 @@ def do_state(node: AdminHost, words: Words) -> str:
     "RAFT.BACKUP [name offset]",
     "0.2.0",
     "Starts a backup, or returns a piece of one.",
-    most=2,
+    words_max=3,
     group="cluster",
     acl=ADMIN,
     has_any_key=True,
@@ -287,7 +287,7 @@ def _prepare_shutdown_all(words: list[Any]) -> None:
     "raft.shutdown [ALL]",
     "0.1.0",
     "The log's form of RAFT SHUTDOWN ALL.",
-    most=1,
+    words_max=2,
     grows=False,
     acl=ADMIN,
     prepare=_prepare_shutdown_all,
@@ -302,7 +302,7 @@ def do_shutdown_all(node: AdminHost, words: Words) -> bool:
     "GETLOG [start] [end]",
     "0.1.0",
     "Shows entries of this node's log.",
-    most=2,
+    words_max=3,
     acl=ADMIN,
     leaderless=True,
 )
@@ -319,7 +319,7 @@ def _log(node: AdminHost, limits: Words) -> Future:
     "GETDUMP [cursor] [count]",
     "0.1.0",
     "Returns keys and values as JSON, page by page.",
-    most=2,
+    words_max=3,
     acl="read admin dangerous",
     has_any_key=True,
     complexity=ITERATION,

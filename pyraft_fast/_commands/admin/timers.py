@@ -25,7 +25,7 @@ CANCELLED_MAX: Final = 2000  # in one log entry
     "RAFT.TIMERS [field] [FAILING|HELD|cursor]",
     "0.6.0",
     "Counts or lists the timers of machines.",
-    most=2,
+    words_max=3,
     pages=True,
     acl=ADMIN,
 )
@@ -42,7 +42,7 @@ def do_timers(node: AdminHost, words: Words) -> object:
     "0.6.0",
     "Holds, releases or cancels the timers of machines.",
     level=6,
-    most=3,
+    words_max=4,
     keys=NO_KEYS,
     grows=False,
     acl=ADMIN,

@@ -4,6 +4,7 @@ from collections.abc import Callable, Hashable
 from operator import itemgetter
 from typing import Any, Final
 
+from pyraft_fast._base import event_classes
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.geo_nearest import nearest
@@ -109,7 +110,7 @@ def _keeps_all_places(context: Context, words: Words) -> object:
     "GEOADD key [NX|XX] [CH] longitude latitude member ...",
     "3.2.0",
     "Adds locations.",
-    idle=_keeps_all_places,
+    noop=_keeps_all_places,
     level=2,
     repeatable=True,
     events=events.added_scores,
@@ -406,13 +407,13 @@ def _keys_from(first: int) -> Callable[[Words], list[tuple[str, str]]]:
     "Returns or stores the members in a circle around a point.",
     keys=Keys(1, 1, 1),
     level=2,
-    idle=_without_store(by_member=False),
+    noop=_without_store(by_member=False),
     access="R W",
     key_flags="OW update",
     complexity=LOG_LINEAR,
     price=costs.area,
     find_keys=_keys_from(6),
-    events=events.may_store(events.ZSET, "georadiusstore"),
+    events=events.may_store(event_classes.ZSET, "georadiusstore"),
 )
 def do_georadius(context: Context, words: Words) -> list[object] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=False))
@@ -424,13 +425,13 @@ def do_georadius(context: Context, words: Words) -> list[object] | int:
     "Returns or stores the members in a circle around one of them.",
     keys=Keys(1, 1, 1),
     level=2,
-    idle=_without_store(by_member=True),
+    noop=_without_store(by_member=True),
     access="R W",
     key_flags="OW update",
     complexity=LOG_LINEAR,
     price=costs.area,
     find_keys=_keys_from(5),
-    events=events.may_store(events.ZSET, "georadiusstore"),
+    events=events.may_store(event_classes.ZSET, "georadiusstore"),
 )
 def do_georadiusbymember(context: Context, words: Words) -> list[object] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=True))

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, Final, cast
 
+from pyraft_fast._base import event_classes
 from pyraft_fast._commands.data.expiry import TIME_UNITS
 from pyraft_fast._commands.data.hashes import hash_of
 from pyraft_fast._commands.notifications import events
@@ -152,7 +153,7 @@ def _events(diff: events.KeyDiff, *names: str) -> Iterator[events.Event]:
     key = diff.words[1]
     if names:
         yield from diff.created(key)
-        yield from [(events.HASH, name, key) for name in names]
+        yield from [(event_classes.HASH, name, key) for name in names]
         yield from diff.ended(key)
 
 
@@ -355,7 +356,7 @@ def _estimate(context: Context, words: Words) -> int:
     access="RW",
     fast=True,
     key_flags="RW delete",
-    weigh=_estimate,
+    estimate_reply=_estimate,
     argument_steps=50,
     events=events.when("hdel", _has_value),
 )
@@ -375,7 +376,7 @@ def do_hgetdel(context: Context, words: Words) -> list[object]:
     grows=False,
     access="RW",
     fast=True,
-    weigh=_estimate,
+    estimate_reply=_estimate,
     argument_steps=50,
     events=events.Rule(_on_getex, _persists),
 )

@@ -151,7 +151,7 @@ def _has_field(context: Context, words: Words) -> object:
     "HSETNX key field value",
     "2.0.0",
     "Sets a field if it does not exist.",
-    idle=_has_field,
+    noop=_has_field,
     fast=True,
     key_flags="RW insert",
     repeatable=True,
@@ -167,14 +167,18 @@ def do_hsetnx(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "HGET key field", "2.0.0", "Returns the value of a field.", fast=True, weigh=of_fields
+    "HGET key field", "2.0.0", "Returns the value of a field.", fast=True, estimate_reply=of_fields
 )
 def do_hget(context: Context, words: Words) -> object:
     return _visible(context.store, words).get(words[2])
 
 
 @COMMANDS.read(
-    "HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True, weigh=of_fields
+    "HMGET key field ...",
+    "2.0.0",
+    "Returns the values of fields.",
+    fast=True,
+    estimate_reply=of_fields,
 )
 def do_hmget(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
@@ -186,7 +190,7 @@ def do_hmget(context: Context, words: Words) -> list[object]:
     "2.0.0",
     "Returns all fields and values.",
     quick_if=quick_reads.is_small,
-    weigh=of_all,
+    estimate_reply=of_all,
 )
 def do_hgetall(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
@@ -209,7 +213,7 @@ def do_hkeys(context: Context, words: Words) -> list[object]:
     "2.0.0",
     "Returns all values of a hash.",
     quick_if=quick_reads.is_small,
-    weigh=of_all,
+    estimate_reply=of_all,
 )
 def do_hvals(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words).values())
@@ -246,7 +250,7 @@ def do_hstrlen(context: Context, words: Words) -> int:
     "HDEL key field ...",
     "2.0.0",
     "Removes fields of a hash.",
-    idle=has_none(_hash),
+    noop=has_none(_hash),
     grows=False,
     fast=True,
     key_flags="RW delete",

@@ -103,7 +103,7 @@ def _adds_nothing(context: Context, words: Words) -> object:
     "2.8.9",
     "Adds elements to a HyperLogLog.",
     level=2,
-    idle=_adds_nothing,
+    noop=_adds_nothing,
     fast=True,
     key_flags="RW insert",
     argument_steps=300,

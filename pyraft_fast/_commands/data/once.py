@@ -28,7 +28,6 @@ Of an exception, only the error line is stored. Every node saw the exception its
 details of the latest ones in its own memory (`protocol._failures`).
 """
 
-import sys
 from collections.abc import Callable, Hashable
 from functools import lru_cache, partial
 from types import SimpleNamespace
@@ -51,6 +50,7 @@ from pyraft_fast._commands.envelope import (
 )
 from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
+from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._native._resp import encode
 from pyraft_fast._store.agreement import Agreement, unpinned
 from pyraft_fast._store.copies import handed_out
@@ -151,8 +151,8 @@ class Once:
         answer = self.find(write)
         if answer is not None:
             return answer
-        least, most = self._limits_of(inner_name(words))
-        if not least < inner_length(words) <= most:
+        words_min, words_max = self._limits_of(inner_name(words))
+        if not words_min <= inner_length(words) <= words_max:
             raise arity_error(str(inner_name(words)).lower())
         now_ms = self._store.now_ms
         sessions = self._sessions
@@ -261,7 +261,7 @@ class Once:
         return reply
 
     def _limits_of(self, word: Hashable) -> tuple[int, int]:
-        """Return the bounds on a write's argument count, which are the same on every node.
+        """Return the fewest and most words of a write, which are the same on every node.
 
         Raises CommandError if the command is not a write.
         """
@@ -275,11 +275,11 @@ class Once:
         name = unpinned(unsigned(word).lower())
         ours = SPECS.get(name)
         if is_programs(agreement, name):
-            limits = 0, sys.maxsize
+            limits = 1, UNLIMITED
         elif ours is None or ours.kind != WRITE or name in (ONCE, END):
             raise not_wrappable(name)
         else:
-            limits = ours.least, sys.maxsize if ours.most < 0 else ours.most + 1
+            limits = ours.words_min, ours.words_max
         if len(self._known) < SPELLINGS_MAX:
             self._known[word] = limits
         return limits

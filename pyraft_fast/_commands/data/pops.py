@@ -97,7 +97,7 @@ _RULES: Final = {
 
 
 def _wait_if_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
-    """Build an `idle` handler, which blocks without a log entry if none of the keys exists."""
+    """Build a `noop` function, which blocks without a log entry if none of the keys exists."""
 
     def answer(context: Context, words: Words) -> object:
         keys = keys_of(words)
@@ -137,7 +137,7 @@ def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Po
     "2.0.0",
     "Removes the first element of a list, or waits for one.",
     level=2,
-    idle=_wait_if_empty(LISTS, _keys_before_timeout),
+    noop=_wait_if_empty(LISTS, _keys_before_timeout),
     give_back=_push_back,
     grows=False,
     access="RW",
@@ -155,7 +155,7 @@ def do_blpop(context: Context, words: Words) -> list[object] | Wait:
     "2.0.0",
     "Removes the last element of a list, or waits for one.",
     level=2,
-    idle=_wait_if_empty(LISTS, _keys_before_timeout),
+    noop=_wait_if_empty(LISTS, _keys_before_timeout),
     give_back=_push_back,
     grows=False,
     access="RW",
@@ -184,7 +184,7 @@ def _waiting_to_move(words: Words, seconds: float | None) -> Wait:
     "6.2.0",
     "Moves an element, or waits for one.",
     level=2,
-    idle=_wait_for_source,
+    noop=_wait_for_source,
     may_wait=True,
     access="RW W",
     key_flags="RW delete, RW insert",
@@ -204,7 +204,7 @@ def do_blmove(context: Context, words: Words) -> object:
     "2.2.0",
     "Moves the last element, or waits.",
     level=2,
-    idle=_wait_for_source,
+    noop=_wait_for_source,
     may_wait=True,
     access="RW W",
     key_flags="RW delete, RW insert",
@@ -231,7 +231,7 @@ def _add_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
     "Removes the member with the lowest score, or waits for one.",
     group="sorted-set",
     level=2,
-    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
+    noop=_wait_if_empty(ZSETS, _keys_before_timeout),
     give_back=_add_back,
     grows=False,
     access="RW",
@@ -251,7 +251,7 @@ def do_bzpopmin(context: Context, words: Words) -> list[object] | Wait:
     "Removes the member with the highest score, or waits for one.",
     group="sorted-set",
     level=2,
-    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
+    noop=_wait_if_empty(ZSETS, _keys_before_timeout),
     give_back=_add_back,
     grows=False,
     access="RW",
@@ -316,7 +316,7 @@ def _has_no_source(ways: dict[str, Pop], context: Context, words: Words) -> obje
     "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]",
     "7.0.0",
     "Removes elements of the first list that has some.",
-    idle=partial(_has_no_source, ENDS),
+    noop=partial(_has_no_source, ENDS),
     level=2,
     grows=False,
     access="RW",
@@ -332,7 +332,7 @@ def do_lmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]",
     "7.0.0",
     "Removes members of the first sorted set that has some.",
-    idle=partial(_has_no_source, SCORES),
+    noop=partial(_has_no_source, SCORES),
     group="sorted-set",
     level=2,
     grows=False,
@@ -361,7 +361,7 @@ def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
     "7.0.0",
     "Removes elements of the first list that has some, or waits.",
     level=2,
-    idle=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]),
+    noop=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]),
     give_back=_push_all_back,
     grows=False,
     access="RW",
@@ -379,7 +379,7 @@ def do_blmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     "Removes members of the first sorted set that has some, or waits.",
     group="sorted-set",
     level=2,
-    idle=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]),
+    noop=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]),
     give_back=_add_all_back,
     grows=False,
     access="RW",

@@ -10,9 +10,9 @@ from typing import Final
 
 from pyraft_fast._base.limits import FORWARD_BYTES_MAX
 from pyraft_fast._commands.noop import RUN_HERE
-from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Reply, Words, arity_error, cited, option, subcommand_error
 from pyraft_fast.errors import CommandError
@@ -66,7 +66,7 @@ def _run_here_if_alone(context: Context, words: Words) -> object:
     fast=True,
     channels=slice(1, 2),
     group_refusal=_too_long_for_groups,
-    idle=_run_here_if_alone,
+    noop=_run_here_if_alone,
     values=slice(2, 3),
 )
 def do_publish(context: Context, words: Words) -> int:
@@ -86,7 +86,7 @@ def do_publish(context: Context, words: Words) -> int:
     grows=False,
     fast=True,
     channels=slice(1, 2),
-    idle=_run_here_if_alone,
+    noop=_run_here_if_alone,
     values=slice(2, 3),
 )
 def do_spublish(context: Context, words: Words) -> int:

@@ -7,6 +7,7 @@ order even when sorting is turned off.
 import re
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._base import event_classes
 from pyraft_fast._base.limits import COMMAND_BYTES_MAX, MIB
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
@@ -220,7 +221,7 @@ def _group_refusal(words: Words) -> str:
     "1.0.0",
     "Sorts a list or set; returns or stores the result.",
     level=2,
-    idle=_without_store,
+    noop=_without_store,
     access="R W",
     acl="write set sortedset list dangerous",
     key_flags="OW update",
@@ -229,7 +230,7 @@ def _group_refusal(words: Words) -> str:
     find_keys=_keys,
     pattern_option=_pattern_option,
     group_refusal=_group_refusal,
-    events=events.may_store(events.LIST, "sortstore"),
+    events=events.may_store(event_classes.LIST, "sortstore"),
 )
 def do_sort(context: Context, words: Words) -> int | list[str | None]:
     store = context.store

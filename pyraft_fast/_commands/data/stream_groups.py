@@ -224,7 +224,7 @@ def _none_pending(context: Context, words: Words) -> object:
     "5.0.0",
     "Acknowledges pending entries.",
     level=2,
-    idle=_none_pending,
+    noop=_none_pending,
     grows=False,
     fast=True,
     repeatable=True,

@@ -7,6 +7,7 @@ are in bytes. A command that fails changes nothing.
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pyraft_fast._base import event_classes
 from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import longdouble, quick_reads
@@ -120,7 +121,7 @@ def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) 
         store.data.keep(key, text(data) if as_text else data)
 
 
-@COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True, weigh=of_old)
+@COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True, estimate_reply=of_old)
 def do_get(context: Context, words: Words) -> object:
     key = words[1]
     store = context.store
@@ -204,9 +205,9 @@ def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     if at and not _passes(option(words[at - 1]), diff.was.get(key), words[at]):
         return
     if ("NX" if key in diff.was else "XX") not in options:
-        yield from diff.changed(key, events.STRING, "set")
+        yield from diff.changed(key, event_classes.STRING, "set")
         if unit:
-            yield events.GENERIC, "expire", key
+            yield event_classes.GENERIC, "expire", key
 
 
 @COMMANDS.write(
@@ -214,11 +215,11 @@ def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     "[PXAT ms-time] [KEEPTTL]",
     "1.0.0",
     "Sets a string.",
-    idle=_refused_by_condition,
-    idle_if=_has_condition,
-    idle_least=4,
-    weigh=_estimate_set,
-    weigh_least=4,
+    noop=_refused_by_condition,
+    noop_if=_has_condition,
+    noop_words_min=4,
+    estimate_reply=_estimate_set,
+    estimate_words_min=4,
     key_flags="OW update",
     access_for=_set_access,
     events=events.Rule(_on_set),
@@ -349,7 +350,7 @@ def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
     "SETNX key value",
     "1.0.0",
     "Sets a key if it does not exist.",
-    idle=present,
+    noop=present,
     fast=True,
     key_flags="OW insert",
     events=events.if_counted("set"),
@@ -367,7 +368,7 @@ def do_setnx(context: Context, words: Words) -> int:
     "GETSET key value",
     "1.0.0",
     "Sets a string and returns the old one.",
-    weigh=of_old_and_new,
+    estimate_reply=of_old_and_new,
     access="RW",
     fast=True,
     events=events.always("set"),
@@ -385,7 +386,7 @@ def do_getset(context: Context, words: Words) -> object:
     "6.2.0",
     "Returns a string and removes its key.",
     needs_key=True,
-    weigh=of_old,
+    estimate_reply=of_old,
     grows=False,
     access="RW",
     fast=True,
@@ -409,8 +410,8 @@ def _only_gets(context: Context, words: Words) -> object:
     "6.2.0",
     "Returns a string and sets its expiry time.",
     needs_key=True,
-    idle=_only_gets,
-    weigh=of_old,
+    noop=_only_gets,
+    estimate_reply=of_old,
     grows=False,
     access="RW",
     fast=True,
@@ -433,7 +434,7 @@ def do_getex(context: Context, words: Words) -> object:
     return old
 
 
-@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True, weigh=of_each_key)
+@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True, estimate_reply=of_each_key)
 def do_mget(context: Context, words: Words) -> list[object]:
     store = context.store
     values: list[object] = []
@@ -482,7 +483,7 @@ def _has_one_of(context: Context, words: Words) -> object:
     "MSETNX key value ...",
     "1.0.1",
     "Sets strings if none of the keys exists.",
-    idle=_has_one_of,
+    noop=_has_one_of,
     keys=PAIRS,
     key_flags="OW insert",
     events=events.set_several,
@@ -503,9 +504,9 @@ def _on_msetex(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     keys = diff.spec.keys.of(diff.words) if reply else []
     unit = _read_options(diff.words, 2 + 2 * len(keys), "msetex")[1] if keys else ""
     for key in keys:
-        yield from diff.changed(key, events.STRING, "set")
+        yield from diff.changed(key, event_classes.STRING, "set")
         if unit and diff.is_there(key):
-            yield events.GENERIC, "expire", key
+            yield event_classes.GENERIC, "expire", key
 
 
 @COMMANDS.write(
@@ -544,7 +545,7 @@ def _holds_another(context: Context, words: Words) -> object:
     "DELIFEQ key value",
     "9.0.0",
     "Removes a key if it holds this string.",
-    idle=_holds_another,
+    noop=_holds_another,
     level=4,
     grows=False,
     access="RW",

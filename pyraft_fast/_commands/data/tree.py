@@ -115,7 +115,7 @@ def _entries(words: Words, depth: int) -> TreeNode:
     "TGET path [attribute]",
     "0.1.0",
     "Returns attributes of a tree node.",
-    most=2,
+    words_max=3,
     has_any_key=True,
     group_refusal=not_in_groups,
 )
@@ -158,7 +158,7 @@ def do_tset(context: Context, words: Words) -> bool:
     "TLS [path]",
     "0.1.0",
     "Lists the children of a tree node.",
-    most=1,
+    words_max=2,
     has_any_key=True,
     group_refusal=not_in_groups,
 )

@@ -207,7 +207,7 @@ def _places(by: str, store: Store, value: Ranked, low: _Bound, high: _Bound) -> 
     "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
     "1.2.0",
     "Returns a range.",
-    weigh=of_ranks,
+    estimate_reply=of_ranks,
     quick_if=quick_reads.has_few_ranks,
 )
 def do_zrange(context: Context, words: Words) -> Any:
@@ -218,7 +218,7 @@ def do_zrange(context: Context, words: Words) -> Any:
     "ZREVRANGE key start stop [WITHSCORES]",
     "1.2.0",
     "Returns a range in reverse.",
-    weigh=of_ranks,
+    estimate_reply=of_ranks,
     quick_if=quick_reads.has_few_ranks,
 )
 def do_zrevrange(context: Context, words: Words) -> list[Any]:
@@ -310,7 +310,7 @@ def _has_none_by(by: str, context: Context, words: Words) -> object:
     "ZREMRANGEBYRANK key start stop",
     "2.0.0",
     "Removes a range of ranks.",
-    idle=_has_no_ranks,
+    noop=_has_no_ranks,
     grows=False,
     key_flags="RW delete",
     repeatable=True,
@@ -336,7 +336,7 @@ def _remove_by(context: Context, words: Words, by: str) -> int:
     "ZREMRANGEBYSCORE key min max",
     "1.2.0",
     "Removes a range of scores.",
-    idle=partial(_has_none_by, "SCORE"),
+    noop=partial(_has_none_by, "SCORE"),
     grows=False,
     key_flags="RW delete",
     repeatable=True,

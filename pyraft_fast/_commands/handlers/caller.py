@@ -1,6 +1,6 @@
 """A handler as the gate sees it, when it uses `node.call`."""
 
-from pyraft_fast._commands.gate import Caller, Signature
+from pyraft_fast._commands.gate import Caller, GatedCommand
 from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, RaftException
 
@@ -12,7 +12,7 @@ class HandlerCaller(Caller):
         super().__init__(is_nested=True)
         self.is_restricted = not may_write
 
-    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+    def malformed(self, command: GatedCommand | None, words: Words) -> RaftException:
         if command is not None:
             return arity_error(command.name)
         return CommandError(
@@ -20,7 +20,7 @@ class HandlerCaller(Caller):
             "on data. To run another handler, call its function"
         )
 
-    def denial(self, command: Signature, words: Words) -> RaftException | None:
+    def denial(self, command: GatedCommand, words: Words) -> RaftException | None:
         if not command.write:
             return None
         return CommandError(

@@ -36,9 +36,10 @@ from pyraft_fast._commands.spec import (
     WRITE,
     CommandSpec,
     declared,
+    entry_limits,
     mark,
 )
-from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys
+from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED, Keys
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast._store.words import Words
 
@@ -51,7 +52,7 @@ type Function = Callable[..., Any]
 type Handlers = Sequence[Any] | Mapping[str, Any]
 KINDS: Final = (str, bytes, bool, int, float, Decimal)
 # The fields of a spec that our other decorators set
-MARKS: Final = ("in_callers_database", "stated", "grows", "idle", "may_wait", "give_back")
+MARKS: Final = ("in_callers_database", "stated", "grows", "noop", "may_wait", "give_back")
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
 
@@ -107,9 +108,9 @@ def entry_of(function: Function) -> list[Any]:
     spec = declared(adapter)
     earlier = () if spec.stated is None else spec.stated.earlier.values()
     versions = [spec, *(declared(old) for old in earlier if declared(old).adapts)]
-    least = min(version.least for version in versions)
-    counts = [version.most for version in versions]
-    return [adapter, "we" if spec.logged else "r", least, 0 if ANY in counts else max(counts)]
+    words_min = min(version.words_min for version in versions)
+    words_max = max(version.words_max for version in versions)
+    return [adapter, "we" if spec.write else "r", *entry_limits(words_min, words_max)]
 
 
 def adapted(function: Function) -> Function:
@@ -157,8 +158,8 @@ def _adapter(function: Function, spec: CommandSpec) -> Function:
         adapter,
         is_typed=False,
         adapts=function,
-        least=signature.least,
-        most=len(signature.fixed) if signature.more is None else ANY,
+        words_min=1 + signature.least,
+        words_max=1 + len(signature.fixed) if signature.more is None else UNLIMITED,
         keys=signature.keys(),
         syntax=" ".join(signature.syntax),
         codes=partial(_codes, function, signature.checksum()),

@@ -5,7 +5,7 @@ from typing import Final
 from pyraft_fast._commands.acl.run_as import denial_in_script
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import Users
-from pyraft_fast._commands.gate import Caller, Signature
+from pyraft_fast._commands.gate import Caller, GatedCommand
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException
@@ -22,14 +22,14 @@ class ScriptCaller(Caller):
         self._may_write = may_write
         self._acting = acting
 
-    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+    def malformed(self, command: GatedCommand | None, words: Words) -> RaftException:
         if command is not None:
             return CommandError("Wrong number of args calling Redis command from script")
         if words[0].lower() in SPECS:
             return CommandError("This Redis command is not allowed from script")
         return CommandError(UNKNOWN)
 
-    def denial(self, command: Signature, words: Words) -> RaftException | None:
+    def denial(self, command: GatedCommand, words: Words) -> RaftException | None:
         error = None if self._acting is None else denial_in_script(*self._acting, words)
         if error is None and command.write and not self._may_write:
             return CommandError("Write commands are not allowed from read-only scripts.")

@@ -9,6 +9,7 @@ from typing import Any, Final
 from pyraft_fast._commands.acl.run_as import may_call
 from pyraft_fast._commands.acl.scope import Scope, run_in_scope, scope_signature
 from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data import pubsub
 from pyraft_fast._commands.data.costs import (
@@ -19,13 +20,14 @@ from pyraft_fast._commands.data.costs import (
     size_of,
 )
 from pyraft_fast._commands.data.data_commands import MODULES
-from pyraft_fast._commands.gate import out_of_memory, signature_of
+from pyraft_fast._commands.gate import GatedCommand, out_of_memory
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.lua.caller import UNKNOWN, ScriptCaller
 from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
+from pyraft_fast._commands.notifications.observing import with_events, with_uses
 from pyraft_fast._commands.spec import READ, CommandSpec, Source, level_of
-from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
+from pyraft_fast._commands.syntax import NO_KEYS, ONE_KEY, UNLIMITED, Keys
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._runtime.compiled import mypyc_attr
 from pyraft_fast._store import rules
@@ -77,7 +79,7 @@ class ScriptRun(ReplyJournal):
         self._user = user  # None if unrestricted
         self._caller: Any = _WRITER if may_write else _READER
         if user is not None:
-            self._caller = ScriptCaller(may_write, (store.databases.users, user, self.level))
+            self._caller = ScriptCaller(may_write, (users_of(store), user, self.level))
 
         self._has_subscribers = store.channels.has_event_subscribers  # the quicker test first
         if self._has_subscribers:
@@ -117,7 +119,7 @@ class ScriptRun(ReplyJournal):
     def _check_permission(self, command: ScriptCommand, words: list[str]) -> None:
         # Without a user's rules, only a write can be denied.
         caller = self._caller if command.is_write or self._user is not None else _WRITER
-        verdict = self._admit_at_gate(caller, command.signature, words)
+        verdict = self._admit_at_gate(caller, command.gated, words)
         if verdict is not None:
             raise verdict
 
@@ -173,7 +175,7 @@ class ScriptRun(ReplyJournal):
         signature = scope_signature(user, spec, words)
         if not signature or not entry_allows(rules.SCOPED_KEYS):
             return function
-        scope = Scope(signature, self._store.databases.users.denied_to_script)
+        scope = Scope(signature, users_of(self._store).denied_to_script)
         return functools.partial(run_in_scope, self._context, scope, False, function)
 
     def _run(self, command: ScriptCommand, words: list[str]) -> object:
@@ -191,9 +193,9 @@ class ScriptRun(ReplyJournal):
         if self._user is not None and command.spec.lists_names:
             function = self._in_scope_of(self._user, command.spec, words, function)
         if self._has_subscribers:
-            function = self._store.changes.with_events(command.spec, function)
+            function = with_events(self._store.changes, command.spec, function)
         if self._tracks_uses:  # many scripts build their keys instead of naming them in KEYS
-            function = self._store.changes.with_uses(command.spec, function)
+            function = with_uses(self._store.changes, command.spec, function)
         if self._on_read is not None and not command.is_write:
             self._on_read(command.spec, words)
         # A slot move must copy what the script writes, and only its calls show what that is.
@@ -285,15 +287,15 @@ def _callable() -> list[CommandSpec]:
             if spec.is_blocking and spec.waits_if is None
         ],
         *[_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None],
-        CommandSpec("ping", _do_ping, READ, 0, 1),
-        CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),
-        CommandSpec("memory", memory_usage, READ, 1, level=3, subcommands={"usage": _USAGE}),
+        CommandSpec("ping", _do_ping, READ, 1, 2),
+        CommandSpec("echo", lambda _, words: words[1], READ, 2, 2),
+        CommandSpec("memory", memory_usage, READ, 2, level=3, subcommands={"usage": _USAGE}),
         CommandSpec("time", _do_time, READ),
-        CommandSpec("select", lambda _, words: Status("OK"), READ, 1, 1),  # see `ScriptRun`
+        CommandSpec("select", lambda _, words: Status("OK"), READ, 2, 2),  # see `ScriptRun`
         *[
             replace(spec, function=_publish(spec.function))
             for spec in pubsub.COMMANDS.values()
-            if spec.logged
+            if spec.write
         ],
     ]
 
@@ -305,8 +307,9 @@ class ScriptCommand:
         self.spec, self.name, self.level = spec, spec.name, spec.level
         self.function: Handler = spec.function
         # A script can store an error's text, so those of DBSIZE and RANDOMKEY must not change.
-        self.signature: Any = signature_of(spec if spec.most else replace(spec, most=ANY))
-        self.is_write: bool = self.signature.write
+        checked = spec if spec.words_max > 1 else replace(spec, words_max=UNLIMITED)
+        self.gated: Any = GatedCommand.of(checked)
+        self.is_write: bool = spec.write
 
         self.steps = GROUP_STEPS.get(spec.group, 0)
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
@@ -325,7 +328,7 @@ class ScriptCommand:
         self.may_convert: bool = self.is_write and spec.group in ("list", "hash")
         self.lists_keys = spec.keyspace in ("list", "page")
         self.moves_keys = spec.name in ("rename", "renamenx", "move", "copy", "swapdb")
-        self.is_outcome = self.selects or spec.logged  # it decides what the script changes
+        self.is_outcome = self.selects or spec.write  # it decides what the script changes
 
     def keys_in(self, words: list[str]) -> list[str]:
         """The keys that a call names. If its arguments are invalid, the handler reports that."""

@@ -1,1 +1,1 @@
-"""Channels, keyspace events and cache invalidation for the clients of this node."""
+"""What commands report to subscribers and caches. `_store` has the channels and observers."""

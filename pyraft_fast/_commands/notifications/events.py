@@ -11,22 +11,23 @@ command, because a script would then behave differently on nodes with subscriber
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._base.event_classes import (
+    EVICTED,
+    GENERIC,
+    HASH,
+    LIST,
+    NEW,
+    SET,
+    STREAM,
+    STRING,
+    ZSET,
+)
 from pyraft_fast._commands.effects import POPS
-from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._config.settings import EVENTS
 from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store.interfaces import Database, Key
 from pyraft_fast._store.types import RedisSet, SortedSet, Stream
-from pyraft_fast._store.words import Handler, Words, raw
-from pyraft_fast.protocol.replies import NIL_ARRAY
-
-logger = get_logger(__name__)
-
-# Classes of events, by their letters in the setting
-GENERIC, STRING, LIST, SET, HASH, ZSET, STREAM, EXPIRED, EVICTED, NEW, MISS = "g$lshztxenm"
+from pyraft_fast._store.words import Words, raw
 
 Event = tuple[str, str, Any] | tuple[str, str, Any, int | str]  # class, name, key, other database
 _KINDS: Final = {
@@ -406,77 +407,3 @@ added_scores: Final = Rule(_add_scores, _scores)
 added_entry: Final = Rule(_add_entry, _streams)
 changed_group: Final = Rule(_change_group, _streams)
 new_consumers: Final = Rule(_new_consumers, _streams)
-
-
-class KeyspaceEvents:
-    """The notifications of one node."""
-
-    def __init__(self, channels: Channels) -> None:
-        self._channels = channels
-        self._wanted = ""  # the letters of the setting, each class by itself
-
-    def choose(self, letters: str) -> None:
-        """Set the enabled event classes, as letters of `notify-keyspace-events`."""
-        self._wanted = letters.replace("A", EVENTS)
-
-    @property
-    def is_enabled(self) -> bool:
-        """Whether events are enabled. They may have subscribers on other nodes."""
-        return bool(self._wanted)
-
-    @property
-    def has_subscribers(self) -> bool:
-        """Whether events are enabled and have subscribers."""
-        return bool(self._wanted) and self._channels.has_event_subscribers
-
-    def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
-        """Wrap a write so that it publishes its events."""
-        rule: Rule | None = spec.events
-        if rule is None:
-            return function
-
-        def run(node: Any, words: Words) -> object:
-            try:
-                diff = KeyDiff(spec, node.store, words)
-                diff.before = None if rule.before is None else rule.before(diff)
-            except Exception:  # bad arguments: the handler reports them
-                return function(node, words)
-            reply = function(node, words)
-            if not isinstance(reply, Wait):
-                try:
-                    self._publish_all(
-                        rule.events(diff, None if reply is NIL_ARRAY else reply), node.store
-                    )
-                except Exception:
-                    logger.exception("cannot determine the events of command %r", spec.name)
-            return reply
-
-        return run
-
-    def _publish_all(self, events: Iterator[Event], store: Database) -> None:
-        for kind, name, key, *other in events:
-            self.publish(other[0] if other else store.number, kind, name, key)
-
-    def with_misses(self, spec: CommandSpec, function: Handler) -> Handler:
-        """Wrap a read so that it publishes `keymiss` events."""
-        if MISS not in self._wanted or not spec.is_built_in:
-            return function
-        keys_of = spec.keys.of
-
-        def run(node: Any, words: Words) -> object:
-            reply = function(node, words)
-            for key in keys_of(words):
-                if not node.store.has(key):
-                    self.publish(node.store.number, MISS, "keymiss", key)
-            return reply
-
-        return run
-
-    def publish(self, database: int | str, kind: str, name: str, key: Key) -> None:
-        """Publish an event if its class is enabled."""
-        if kind not in self._wanted:
-            return
-        if "K" in self._wanted:
-            self._channels.publish(f"__keyspace@{database}__:{key}", name, key)
-        if "E" in self._wanted:
-            self._channels.publish(f"__keyevent@{database}__:{name}", str(key), key)

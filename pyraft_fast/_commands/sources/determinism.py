@@ -93,7 +93,7 @@ def refusal_of(specs: list[CommandSpec]) -> str:
     lines = [
         f"write handler {spec.name!r} {text}"
         for spec in specs
-        if spec.logged and spec.source is Source.HANDLER
+        if spec.write and spec.source is Source.HANDLER
         for text in mistakes_in(declared(spec.function).adapts or spec.function)
     ]
     if not lines:

@@ -6,6 +6,7 @@ from typing import Any, Final, NoReturn
 
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.acl.run_as import AS, do_as, run_as
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin.shared_settings import do_share
 from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
@@ -82,7 +83,7 @@ def _once_without_pins(context: Context, words: Words) -> object:
 
 
 def _as_known_user(context: Context, words: Words) -> object:
-    return run_as(context, words, AS, context.store.databases.users.find(str(words[1])))
+    return run_as(context, words, AS, users_of(context.store).find(str(words[1])))
 
 
 def _group_entry(function: Handler, context: Context, words: Words) -> object:

@@ -112,9 +112,7 @@ class OldRun(ScriptRun):
         has_options = command.name in ("zrank", "zrevrank", "set") and len(words) > 3
         if has_options and not self._store.allows(rules.NEWER_SCRIPTS):  # WITHSCORE and IFEQ
             if command.name != "set":
-                raise self._caller.malformed(
-                    command.signature, words
-                )  # before permissions and prices
+                raise self._caller.malformed(command.gated, words)  # before permissions and prices
             words = [*words[:3], *(word for word in words[3:] if option(word) == "GET")]
         super()._check_permission(command, words)
 

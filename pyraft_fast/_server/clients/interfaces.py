@@ -11,10 +11,10 @@ from typing import Any, Protocol
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import Users
-from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._server.clients.client_state import ClientInfo
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._store.channels import PubSubMessage
 from pyraft_fast._store.watches import Watch, WatchEntry
 from pyraft_fast.errors import RaftException
 

@@ -12,9 +12,9 @@ from typing import Annotated, Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import NOTE_BYTES_MAX
 from pyraft_fast._base.serialization import convert, one_of
-from pyraft_fast._commands.notifications.channels import KINDS, Channels, Query
 from pyraft_fast._ipc.notes import NoteKind
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._store.channels import KINDS, Channels, Query
 from pyraft_fast._store.words import Reply
 from pyraft_fast.future import Future
 

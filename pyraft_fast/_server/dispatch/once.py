@@ -14,7 +14,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import again, not_wrappable
 from pyraft_fast._commands.envelope import ONCE, inner_command, inner_length, inner_name
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand, Hooks, fail
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
 from pyraft_fast._store.store import Context, Store
 from pyraft_fast._store.words import Words
@@ -29,9 +29,15 @@ class CommandFinder(Protocol):
         """Look up the command of a new call."""
 
 
-def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) -> BoundCommand:
-    """Wrap `whole`, the logged command of RAFT.ONCE, in the command that clients call."""
-    target = whole.target
+def bind_once(
+    dispatch_table: CommandFinder,
+    store: Store,
+    target: int,
+    bind: Callable[[Hooks], BoundCommand],
+    hooks: Hooks,
+) -> BoundCommand:
+    """Return the command that clients call. `bind` makes its write, once `hooks` are complete."""
+    unknown = BoundCommand(ONCE, fail, {})
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
         """Return the inner command, or None if unknown, and its words. Raises for a non-write."""
@@ -53,7 +59,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
 
     def inside(words: Words) -> BoundCommand:
         """The inner command, or a stand-in without any properties if it is unknown."""
-        return dispatch_table.find_at(target, inner_name(words)) or _like(whole, whole.function)
+        return dispatch_table.find_at(target, inner_name(words)) or unknown
 
     def may_wait(words: Words) -> bool:
         """Whether the inner command is a blocking one, and blocks with these arguments."""
@@ -64,7 +70,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         )
 
     def begin(node: object, words: Words) -> object:
-        return dispatch_table.waits.begin(waiting, words, target)
+        return dispatch_table.waits.begin(attempt, words, target)
 
     def noop_reply(node: Context, words: Words) -> object:
         """Return the answer of an attempt that would change nothing, or else NotImplemented.
@@ -82,9 +88,9 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
     def estimate_reply(node: object, words: Words) -> int:
-        """The expected bytes of the reply. Calls below `estimate_least` words count as 0."""
+        """The expected bytes of the reply. Calls below `estimate_words_min` words count as 0."""
         command = inside(words).whole
-        if command.estimate_reply is None or inner_length(words) < command.estimate_least:
+        if command.estimate_reply is None or inner_length(words) < command.estimate_words_min:
             return 0
         return command.estimate_reply(node, inner_command(words))
 
@@ -94,30 +100,13 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
 
     # `whole` runs the calls that cannot block. The gate uses its `unwrap` to judge the inner write,
     # and then calls its `prepare`.
-    whole.estimate_reply = estimate_reply
-    whole.estimate_least = whole.least
-    whole.unwrap = unwrap
-    whole.find_inner = partial(dispatch_table.find_at, target)
-    whole.prepare = add_hash
-    # Most wrapped writes run the program's code, so flow control treats all as possibly slow.
-    whole.runs_program = True
-
-    # `waiting` runs each attempt of a call that can.
-    waiting = _like(whole, whole.function)
-    waiting.write = True
-    waiting.noop = noop_reply
-
-    # Clients find `command`, which chooses between those two.
-    command = _like(whole, begin)
-    command.whole = whole
-    command.waits_if = may_wait
-    return command
-
-
-def _like(command: BoundCommand, function: Callable[..., object]) -> BoundCommand:
-    """A command with the same name, target and statistics that runs `function`."""
-    other = BoundCommand(command.name, function, command.least, command.most, command.failures)
-    other.target = command.target
-    other.stats = command.stats
-    other.spec = command.spec
-    return other
+    whole = bind(
+        hooks._replace(
+            estimate_reply=estimate_reply,
+            unwrap=unwrap,
+            find_inner=partial(dispatch_table.find_at, target),
+            prepare=add_hash,
+        )
+    )
+    attempt = whole.as_attempt(noop_reply)  # runs the calls that can block
+    return whole.as_blocking(begin, may_wait)  # chooses between those two

@@ -68,7 +68,7 @@ class Barrier(Requester):
         super().__init__()
         self.future = Future(("catch up",))
         # Only requesters with a queued read are woken, so we queue a dummy that never runs.
-        self.queue_read(rounds.join(self), BoundCommand("catch up", fail, 0, 0, {}), ())
+        self.queue_read(rounds.join(self), BoundCommand("catch up", fail, {}), ())
 
     def proceed(self) -> None:
         error = self.runs.at(0).group.error

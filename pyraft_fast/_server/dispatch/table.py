@@ -31,6 +31,7 @@ from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
+from pyraft_fast._commands.notifications.observing import observed_read, observed_write
 from pyraft_fast._commands.signed_names import split_name
 from pyraft_fast._commands.sources.determinism import refusal_of
 from pyraft_fast._commands.spec import (
@@ -43,14 +44,14 @@ from pyraft_fast._commands.spec import (
     Source,
     spec_for,
 )
-from pyraft_fast._commands.syntax import ANY, NO_KEYS
+from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
 from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadHandler
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
+from pyraft_fast._server.dispatch.bound_command import BoundCommand, Hooks, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
-from pyraft_fast._server.dispatch.once import wrap_once
+from pyraft_fast._server.dispatch.once import bind_once
 from pyraft_fast._server.groups.interface import (
     Router,
     confined_for_calls,
@@ -116,12 +117,9 @@ class DispatchTable:
         self.unknown = CommandStats()  # counts unknown commands
 
         self._connection = {
-            name: self._new_command(spec, spec.function)
+            name: BoundCommand.for_connection(spec, self.failures, self._stats(spec.name))
             for name, spec in connection_commands.items()
         }
-        for command in self._connection.values():
-            command.connection = True
-            command.at_once = command.spec.at_once
 
         self.known: dict[str, BoundCommand] = {}
         self.logged: dict[str, BoundCommand] = {}
@@ -220,12 +218,12 @@ class DispatchTable:
             return self._refusing(spec.name, CommandError(refusal.replace("\n", " ")))
 
         # All nodes must be able to run a write, so the cluster may still use an earlier version.
-        if spec.logged:
+        if spec.write:
             chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
-                spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
+                spec = spec_for(spec.name, chosen, WRITE, spec.words_min, spec.words_max)
         # Old levels treat a program's wrapper as the built-in command that it wraps.
         spec = as_bound_at(spec, level)
         spec = confined_for_calls(self.router, spec, worker)
@@ -233,7 +231,7 @@ class DispatchTable:
             spec = scoped(self._host, spec, signature)
 
         # In a sharded cluster, a program's write must declare its keys, which choose its group.
-        is_grouped = self.router.state is not None and spec.logged and is_data_handler(spec)
+        is_grouped = self.router.state is not None and spec.write and is_data_handler(spec)
         if is_grouped and spec.keys == NO_KEYS:
             return self._refusing(spec.name, no_keys(spec.name))
         # NOWHERE is a client's target after a refused SELECT. Commands that use data must fail
@@ -260,52 +258,55 @@ class DispatchTable:
         So the function that a write gets here runs only if another handler calls that write.
         """
         run = spec.function
-        if spec.logged:
+        if spec.write:
             run = self._in_database(target, self._writing(spec, target))
         elif not spec.local:
-            run = self._host.store.changes.observed_read(spec, self._reading(spec, run, target))
+            run = observed_read(self._host.store.changes, spec, self._reading(spec, run, target))
             run = self._bind(spec, target, run, writes=False)
         else:
             run = self._in_database(target, self._reading(spec, run, target))
 
-        command = self._new_command(spec, _with_text(spec, run))
-        command.target = target
-        command.route = self.router.route_of(spec)  # the gate's quick test of a call's slot
-        if spec.is_long is not None:
-            command.is_long = partial(spec.is_long, self._host.store.databases.at(target))
-        if spec.quick_if is not None and spec.is_built_in:
-            command.quick_if = partial(spec.quick_if, self._host.store.databases.at(target))
-        if spec.weigh is not None:
-            command.estimate_reply = self._in_database(target, spec.weigh)
-        command.estimate_least = spec.weigh_least
-        if spec.logged:
-            self._add_write_checks(command, spec, target)
+        hooks = self._hooks(spec, target)
+        stats = self._stats(spec.name)
+        bind = partial(
+            BoundCommand.for_calls, spec, _with_text(spec, run), self.failures, stats, target
+        )
         if spec.is_blocking:
-            return self.waiting(command, spec.waits_if)
-        return wrap_once(self, command, self._host.store) if spec.function is do_once else command
+            return self.waiting(bind(hooks), spec.waits_if)
+        if spec.function is do_once:
+            return bind_once(self, self._host.store, target, bind, hooks)
+        return bind(hooks)
 
-    def _add_write_checks(self, command: BoundCommand, spec: CommandSpec, target: int) -> None:
-        """Give a write the functions that look at a call before it enters the log."""
-        # Would it change nothing, so that it can be answered without the log?
-        if spec.idle is not None:
-            idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
-            idle = self._reading(spec, idle, target)
-            command.noop = self._bind(spec, target, _with_text(spec, idle), writes=False)
-        command.noop_if = spec.idle_if
-        command.noop_least = spec.idle_least
+    def _hooks(self, spec: CommandSpec, target: int) -> Hooks:
+        """Bind the functions of a spec that look at a call before it runs."""
+        at = self._host.store.databases.at
+        quick_if = spec.quick_if if spec.is_built_in else None
+        hooks = Hooks(
+            route=self.router.route_of(spec),
+            is_long=spec.is_long and partial(spec.is_long, at(target)),
+            quick_if=quick_if and partial(quick_if, at(target)),
+            estimate_reply=spec.estimate_reply and self._in_database(target, spec.estimate_reply),
+        )
+        if not spec.write:
+            return hooks
 
-        # Are its arguments valid, and do all nodes understand them?
-        command.prepare = spec.prepare
         # Some options need a higher level than their command. At LEVEL, the newest, all are
-        # allowed. This overwrites no check: only machines' writes have a `prepare`, and only
+        # allowed. This replaces no check: only machines' writes have a `prepare`, and only
         # built-in commands a `level_for`.
-        if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
-            command.prepare = partial(self._need_level, spec.name, spec.level_for)
-            command.prepare_if = spec.level_for
+        level_for = spec.level_for if self._host.store.level < agreement.LEVEL else None
+        return hooks._replace(
+            noop=None if spec.noop is None else self._noop(spec, spec.noop, target),
+            prepare=partial(self._need_level, spec.name, level_for) if level_for else spec.prepare,
+            prepare_if=level_for,
+            grows=None if spec.grows is False else partial(may_grow, spec, self._host),
+        )
 
-        # Must it be refused when memory is full?
-        if spec.grows is not False:
-            command.grows = partial(may_grow, spec, self._host)
+    def _noop(self, spec: CommandSpec, noop: Handler, target: int) -> Handler:
+        """Wrap a write's `noop`, which runs as a read."""
+        if spec.source is Source.HANDLER:
+            noop = partial(_on_copy, noop)
+        noop = self._reading(spec, noop, target)
+        return self._bind(spec, target, _with_text(spec, noop), writes=False)
 
     def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
         error = self._versions.negotiator.need(level_for(words), name)
@@ -352,16 +353,13 @@ class DispatchTable:
         else:
             run = self._checked(shown, spec, self._writing(spec, target))
             run = self._bind(
-                spec, target, self._host.store.changes.observed(spec, run), writes=True
+                spec, target, observed_write(self._host.store.changes, spec, run), writes=True
             )
 
-        # The gate has checked the number of words before the command was logged.
-        command = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
-        command.spec = spec
-        command.write = True
-        command.target = target_of(database_of(target))
-        command.is_built_in = spec.source is Source.BUILT_IN
-        self._count(command, name.lower() if database_of(target) else shown)
+        stats = self._stats(name.lower() if database_of(target) else shown)
+        command = BoundCommand.for_log(
+            shown, spec, _with_text(spec, run), self.failures, stats, target_of(database_of(target))
+        )
         # Other system commands, and those of further handler tables, are looked up each time.
         if database_of(target) or (target == SYSTEM_TARGET and name in (WATCH, EXEC)):
             self._cache(self._logged_by_target, (target, spelling), command, version)
@@ -375,7 +373,7 @@ class DispatchTable:
 
     def make_failure(self, name: str, error: BaseException) -> RaftException:
         """Count and log the exception of a machine's write, and return its caller's error."""
-        command = BoundCommand(name, fail, 1, UNLIMITED, self.failures)
+        command = BoundCommand(name, fail, self.failures)
         return command.failure(error, is_timer=name in self.executor.timer_writes)
 
     def _logged_spec(self, worker_offset: int, name: str) -> CommandSpec | None:
@@ -398,7 +396,7 @@ class DispatchTable:
         if spec is not None and spec.function is function:
             return spec
         # The agreed function is not the one in our table: it is another version, or a refusal.
-        return spec_for(unpinned(name.lower()), function, WRITE, 0, ANY)
+        return spec_for(unpinned(name.lower()), function, WRITE, 1, UNLIMITED)
 
     def _bind(self, spec: CommandSpec, target: int, run: Handler, writes: bool) -> Handler:
         """Make `run`, which stands for a command, check its slot and work in its database."""
@@ -436,36 +434,19 @@ class DispatchTable:
         self._logged_by_target.clear()
         self.digested.clear()
 
-    def _new_command(self, spec: CommandSpec, function: Handler) -> BoundCommand:
-        command = BoundCommand(spec.name, function, 0, 0, self.failures)
-        command.follow(spec)
-        self._count(command, spec.name)
-        return command
-
     def waiting(self, whole: BoundCommand, waits_if: Callable[[Any], bool] | None) -> BoundCommand:
         """A command that blocks its connection, and runs `whole` until that finds something."""
-        command = BoundCommand(
-            whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures
-        )
-        command.whole = whole
-        command.stats = whole.stats
-        command.spec = whole.spec
-        command.target = whole.target
-        command.waits_if = waits_if
-        return command
+        return whole.as_blocking(partial(self._wait, whole), waits_if)
 
     def _wait(self, whole: BoundCommand, node: object, words: Words) -> object:
         return self.waits.begin(whole, words, whole.target)
 
-    def _count(self, command: BoundCommand, name: str) -> None:
-        """Share one `CommandStats` among all commands of a handler."""
-        command.stats = self.command_stats.setdefault(name, command.stats)
+    def _stats(self, name: str) -> CommandStats:
+        """The statistics that all commands of a handler share."""
+        return self.command_stats.setdefault(name, CommandStats())
 
     def _refusing(self, name: str, error: RaftException) -> BoundCommand:
-        """A command that answers with `error`, at once and on this node alone."""
-        command = BoundCommand(name.lower(), partial(fail, error), 1, UNLIMITED, self.failures)
-        command.refusal = error
-        return command
+        return BoundCommand.refusing(name.lower(), error, self.failures)
 
     def _reading(self, spec: CommandSpec, function: Handler, target: int) -> Handler:
         """Wrap a program's read, so that it cannot change the data.
@@ -552,7 +533,7 @@ def _takes_signature(spec: CommandSpec, signature: str, level: int) -> bool:
     """Whether a new call may be signed. Any client can have a name looked up."""
     if spec.machine or spec.is_envelope or len(signature) > 2 * USER_CHARS_MAX:
         return False
-    return not spec.logged or level >= SCOPED_KEYS
+    return not spec.write or level >= SCOPED_KEYS
 
 
 def _with_text(spec: CommandSpec, run: Handler) -> Handler:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb
 from pyraft_fast._commands.acl import users
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._server.groups import mover, shared
@@ -162,7 +163,7 @@ class Agent:
 
     def _check_fit(self) -> None:
         """Raise ConfigError before a cluster that could not work as a group becomes one."""
-        if self._router.store.databases.users.rules() and not self.local_node.settings.has_secret:
+        if users_of(self._router.store).rules() and not self.local_node.settings.has_secret:
             raise ConfigError(f"this cluster has users; {ADVICE}")
         for spec in own_handlers(self.local_node).values():
             if not layout_of(spec):

@@ -25,7 +25,7 @@ def usable_handlers(local_node: LocalNode) -> UsableHandlers:
     """The handlers that this node's group can run now."""
     usable: UsableHandlers = {}
     for name, spec in own_handlers(local_node).items():
-        if layout_of(spec) and not spec.logged:
+        if layout_of(spec) and not spec.write:
             usable[name] = None
     for name, meaning in local_node.router.store.agreement.commands.items():
         if isinstance(meaning, HandlerVersion) and meaning.layout:

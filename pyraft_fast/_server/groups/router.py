@@ -11,7 +11,7 @@ from typing import Any, Final
 from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
-from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature, Verdict
+from pyraft_fast._commands.gate import WAIT, Caller, Gate, GatedCommand, Verdict
 from pyraft_fast._commands.handlers.key_layouts import agreed_layout, is_data_handler, keys_at
 from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._commands.spec import SPECS, CommandSpec
@@ -218,7 +218,7 @@ class Router:
             self._handler_routes[keys] = make_handler_route(keys, self.table)
         return self._handler_routes[keys]
 
-    def slot_of_call(self, command: Signature, words: Words) -> int:
+    def slot_of_call(self, command: GatedCommand, words: Words) -> int:
         """Like `slot`, for a command that may be the program's."""
         if command.name == ONCE:
             return self.slot_of_write(inner_command(words))
@@ -231,7 +231,9 @@ class Router:
         route = self._handler_route(keys_at(agreed_layout(self.store.agreement, name)))
         return self.slot(name, words) if route is None else route.slot(words)
 
-    def common_slot(self, commands: Iterable[tuple[Signature, Words]]) -> tuple[int | None, bool]:
+    def common_slot(
+        self, commands: Iterable[tuple[GatedCommand, Words]]
+    ) -> tuple[int | None, bool]:
         """The slot of a transaction, if any, and whether all its commands have keys.
 
         Raises CrossSlot.
@@ -249,7 +251,7 @@ class Router:
 
     # When a command arrives
 
-    def admit(self, caller: Caller, command: Signature, words: Words) -> Verdict:
+    def admit(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict:
         """The gate's verdict on a command that is not simply in a served slot."""
         if caller.is_nested:
             return None if self._script_slot is None else self._admit_nested(command.spec, words)
@@ -286,13 +288,15 @@ class Router:
         # This node may be behind its own group. Then a redirection would bounce back, so the
         # command goes on to the check that sees current data.
         may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
-        if status < ARRIVING or ((may_be_ours or self.gate.startup) and not command.needs_data):
+        if status < ARRIVING or (
+            (may_be_ours or self.gate.startup) and not command.spec.needs_data
+        ):
             return None
         error = self.topology.redirect(slot)
         is_awaited = self.topology.owners[slot] in self.topology.awaited
         return self._wait(caller, error) if is_awaited else error
 
-    def _admit_early(self, caller: Caller, command: Signature) -> Verdict:
+    def _admit_early(self, caller: Caller, command: GatedCommand) -> Verdict:
         uses_data = command.read or command.write
         if not uses_data and (self.gate.startup is not None or not caller.is_client):
             return None  # the gate's rules for a starting node have allowed it

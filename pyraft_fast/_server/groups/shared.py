@@ -12,6 +12,7 @@ from msgspec import Struct
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.lua.interface import do_function, libraries_of
@@ -51,7 +52,7 @@ def adopt(node: Context, content: bytes) -> None:
     store.libraries.clear()
     for name, library in libraries.items():
         store.libraries.load(name, library)
-    store.databases.users.refresh()
+    users_of(store).refresh()
     shared_settings.adopt(cast(AdminHost, node))
 
 
@@ -70,14 +71,14 @@ def _replace(table: dict[str, str], store: Store) -> None:
 
 def is_open(store: Store) -> bool:
     """Whether a node that has no password in its settings would let everybody in."""
-    default = store.databases.users.find(users.DEFAULT)
+    default = users_of(store).find(users.DEFAULT)
     return default is not None and default.has_no_password
 
 
 def close(store: Store) -> None:
     """Make such a node accept nobody as `default`. Nodes that have a password are not affected."""
     if is_open(store):
-        store.databases.users.change(users.DEFAULT, ["resetpass"])
+        users_of(store).change(users.DEFAULT, ["resetpass"])
 
 
 def change(node: Context, words: Words) -> object:

@@ -106,9 +106,9 @@ def _confined(router: Router, spec: CommandSpec, layout: KeyLayout) -> CommandSp
     route = router.route_of(spec)
     if route is None:
         return spec
-    if spec.idle is not None:
-        spec = replace(spec, idle=partial(router.run_handler, route, False, spec.idle))
-    return replace(spec, function=partial(router.run_handler, route, spec.logged, spec.function))
+    if spec.noop is not None:
+        spec = replace(spec, noop=partial(router.run_handler, route, False, spec.noop))
+    return replace(spec, function=partial(router.run_handler, route, spec.write, spec.function))
 
 
 def _checked_handler(router: Router, spec: CommandSpec, run: Handler) -> Handler:

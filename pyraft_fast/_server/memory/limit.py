@@ -12,7 +12,6 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import Policy
-from pyraft_fast._commands.notifications.changes import TICKS_PER_SECOND
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._memory import Uses
@@ -22,6 +21,7 @@ from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.announcer import Announcer
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._store.footprint import Footprint
+from pyraft_fast._store.observers import TICKS_PER_SECOND
 
 POLL_SECONDS: Final = 0.1
 POLL_SECONDS_NEAR: Final = 0.01  # when close to the limit

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import check_closed
@@ -36,7 +37,7 @@ def report(
 
     # Load the password and the configured users into a throwaway store. `restrict` checks their ACL
     # rules against the built-in commands.
-    users = Store().databases.users
+    users = users_of(Store())
     users.ask_for(settings.password)
     restrict(users, settings, Catalogue(MergedWorker(None, BaseWorker(), RedisWorker()).table))
 

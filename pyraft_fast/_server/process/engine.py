@@ -14,6 +14,7 @@ from typing import Final
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
@@ -80,7 +81,7 @@ class Engine:
     # Before a start
 
     def configure(self, settings: Settings) -> None:
-        self._host.store.databases.users.ask_for(settings.password)  # before any port opens
+        users_of(self._host.store).ask_for(settings.password)  # before any port opens
         self.settings = settings
         self.thread.configure(settings)
         self.port = settings.port
@@ -146,7 +147,7 @@ class Engine:
 
     def _acquire_resources(self) -> None:
         """Lock and prepare the folder, and bind the ports. `_undo_start` cleans up on failure."""
-        settings, users = self.settings, self._host.store.databases.users
+        settings, users = self.settings, users_of(self._host.store)
         restrict(users, settings, Catalogue(self._host.worker_map[0].table))  # loads ACL users
         for line in check_closed(settings, users.lets_in):
             self._host.log_warn(line)

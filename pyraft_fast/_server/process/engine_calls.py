@@ -30,7 +30,7 @@ from pyraft_fast._commands.spec import Source
 from pyraft_fast._native._keyspace import MACHINE_ADVICE, run_built_in
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients.program.calls import Call
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.serving_thread import ServingThread
@@ -389,8 +389,7 @@ class EngineCalls:
             nonlocal command
             if command is None:
                 failures = service.front.dispatch_table.failures
-                command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, failures)
-                command.read = True
+                command = BoundCommand.for_function(name, function, failures)
             waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)  # called if the caller gives up

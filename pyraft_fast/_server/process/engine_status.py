@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.spec import built_in
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._ipc.os_threads import wait_for_event
@@ -193,7 +194,7 @@ class EngineStatus:
 
         def gather(service: NodeService) -> None:
             catalogue = Catalogue(self._host.worker_map[0].table)
-            user = self._host.store.databases.users.known.get(login)
+            user = users_of(self._host.store).known.get(login)
             rows = rows_of(service.front.slow_log.slowest.at(time.time()), catalogue, user)
             least_us = self._thread.settings.slow_us
             future.set({"commands": rows, "least_ms": least_us / 1000, "minutes": RECENT_MINUTES})
@@ -202,18 +203,18 @@ class EngineStatus:
 
     def may_call(self, name: str, words: list[str]) -> bool:
         """Whether this user may run a built-in command. It is neither run nor counted."""
-        user = self._host.store.databases.users.known.get(name)
+        user = users_of(self._host.store).known.get(name)
         return user is not None and user.denial(built_in(words), words) is None
 
     def may_see_all_data(self, name: str) -> bool:
         """Whether this user may see texts that can quote any key or value."""
-        user = self._host.store.databases.users.known.get(name)
+        user = users_of(self._host.store).known.get(name)
         return user is not None and user.may_see_all_data
 
     def accepts(self, name: str, password: str) -> bool:
         """Whether this is the user's password. Ask `knows_users` first."""
         try:
-            self._host.store.databases.users.check(name, password)
+            users_of(self._host.store).check(name, password)
         except WrongPass:
             return False
         return True

@@ -16,6 +16,7 @@ group 1 with nothing but `-e` gives up its machines when it applies the group's 
 
 from typing import Any, Protocol, cast
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients.connections.connection import connections_of
@@ -191,7 +192,7 @@ class GroupNode(LocalNode):
             # `Permissions.review` checks those once it has.
             if client.caller.provisional is None:
                 client.caller.log_out()
-        self.host.store.databases.users.refresh()  # lets them in again if the cluster is open
+        users_of(self.host.store).refresh()  # lets them in again if the cluster is open
 
     def _send_away(self) -> None:
         """Redirect the clients that wait or listen in slots which have left."""

@@ -21,6 +21,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.acl.renames import translate
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_stopping_all
@@ -43,7 +44,7 @@ from pyraft_fast._server.clients.program.processes import ProcessConnection
 from pyraft_fast._server.clients.sockets.ports import Ports
 from pyraft_fast._server.cluster.events import time_of_entry
 from pyraft_fast._server.cluster.roles import REMOVED
-from pyraft_fast._server.dispatch.bound_command import system_write
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import Members
@@ -159,7 +160,7 @@ class NodeService:
         # must not match a client there. So each start counts client ids from a random number. They
         # stay below 2^53, so that JavaScript and Lua can hold them exactly.
         last_id = self.system.new_rng().randrange(2**50, 2**52)
-        renames = self.host.store.databases.users.renames
+        renames = users_of(self.host.store).renames
         front = Front(
             self.loop,
             self.replica.agreement.dispatch_table,
@@ -189,9 +190,7 @@ class NodeService:
     def _attach_to_store(self) -> None:
         """Set the hooks through which handlers reach the clients and the log."""
         store, front = self.host.store, self.front
-        store.databases.users.attach_log(
-            propose=self.grouping.share, catch_up=front.reader.catch_up
-        )
+        users_of(store).attach_log(propose=self.grouping.share, catch_up=front.reader.catch_up)
         store.channels.attach_broadcaster(Fanout(front, self.applier))
         tracking = TrackingTable(front, self.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
@@ -443,7 +442,7 @@ class NodeService:
     def propose(self, words: Words) -> Future:
         call = Call(words, SYSTEM_TARGET, Future(words))
         # If the data cannot be used now, `refusal` makes the gate answer with that error at once.
-        command = system_write(words[0], refusal=self.front.gate.unavailable())
+        command = BoundCommand.for_system(words[0], refusal=self.front.gate.unavailable())
         self.front.calls.resume(call, command)
         return call.future
 

@@ -111,7 +111,7 @@ def _newest_members(status: Mapping[str, Any], settings: Settings) -> dict[str, 
 
 
 def _writes_among(names: Iterable[str], table: Table) -> set[str]:
-    return {name for name in [*names] if (spec := table.resolve(name)) and spec.logged}
+    return {name for name in [*names] if (spec := table.resolve(name)) and spec.write}
 
 
 def _with_secrets(specs: list[CommandSpec], by_type: Container[str]) -> set[str]:

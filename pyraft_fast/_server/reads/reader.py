@@ -262,7 +262,7 @@ class Reader:
         If its requester is in the open batch already, we say no. Joining that batch then costs no
         further round trip, and keeps the commands in order.
         """
-        if len(words) < command.noop_least or requester.batch_serial == self.proposer.serial:
+        if len(words) < command.noop_words_min or requester.batch_serial == self.proposer.serial:
             return False
         if command.noop is None or (command.noop_if is not None and not command.noop_if(words)):
             return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
@@ -298,7 +298,7 @@ class Reader:
         """
         if command.noop is None or command.noop_score < NOOP_SCORE_MIN:
             return False
-        if len(words) < command.noop_least or (
+        if len(words) < command.noop_words_min or (
             command.noop_if is not None and not command.noop_if(words)
         ):
             return False

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Protocol, cast
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._ipc.pipe import Ready
@@ -140,7 +141,7 @@ class LogSubsystem(Subsystem):
     def _replaced(self) -> None:
         """Tell the observers of changes that all data are new, and reread the ACL users."""
         self._host.store.changes.on_replaced()
-        self._host.store.databases.users.refresh()
+        users_of(self._host.store).refresh()
 
     def consensus_ready(self, ready: Ready) -> None:
         self.applier.identify(ready.incarnation)

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store.agreement import read_agreement
 from pyraft_fast._store.copies import handed_out
 from pyraft_fast._store.store import Store
@@ -130,9 +130,9 @@ class Mirror:
 
     def run(self, name: str, function: Callable[[], object]) -> object:
         """Run a function as a read. The result may be an error, or a `Wait`."""
-        # Wrap it as a command of one or more words, so that errors are treated as on a node.
+        # Wrap it as a command, so that errors are treated as on a node.
         # `handed_out` copies the result, so that the caller cannot change the mirror through it.
-        command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
+        command = BoundCommand.for_function(name, function, self._failures)
         return handed_out(command.perform(None, [name]))
 
     async def wait(self, wait: Wait) -> None:

@@ -51,4 +51,4 @@ class ReplayCost:
         if command is None or command.spec is None:  # the log has commands that clients cannot send
             return True
         # EXEC is not marked as logged, but the writes of its transaction are replayed.
-        return name == "exec" or bool(command.spec.logged)
+        return name == "exec" or bool(command.spec.write)

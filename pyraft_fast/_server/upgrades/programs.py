@@ -127,7 +127,7 @@ def _offer_of(
     # An earlier version may take its data keys in other arguments than the current one. `least` and
     # `most` bound the length of a call.
     if function is not spec.function:
-        spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
+        spec = spec_for(spec.name, function, WRITE, spec.words_min, spec.words_max)
     return handler_version._replace(layout=layout_of(spec)), definitions
 
 
@@ -164,7 +164,7 @@ class Functions:
         offers: dict[str, tuple[HandlerVersion, ...]] = {}
         for worker_offset, worker in list(self._worker_map.items()):
             for spec in worker.table.own_specs():
-                if spec.logged:  # reads need no agreement
+                if spec.write:  # reads need no agreement
                     key = key_of(worker_offset, spec.name)
                     offers[key] = self._register(key, spec)
         return offers
@@ -178,7 +178,7 @@ class Functions:
 
         # It becomes one of the replaced functions.
         if (former := declared(function).former) is not None:
-            self._register(key, spec_for(spec.name, former, WRITE, spec.least, spec.most))
+            self._register(key, spec_for(spec.name, former, WRITE, spec.words_min, spec.words_max))
 
         stated = declared(function).stated
         if stated is None:

@@ -98,7 +98,7 @@ class Scratch:
         if spec is None:
             self._skipped[name] = "this command is not supported, and was skipped"
             raise ValueError("the command is not supported")
-        if not spec.fits(len(words) - 1):
+        if not spec.fits(words):
             raise arity_error(name)
 
         node = inside(self, self.database)  # a view whose `store` is that database

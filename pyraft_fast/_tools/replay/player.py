@@ -33,7 +33,7 @@ from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.upgrades.programs import CannotApply, Functions
@@ -136,17 +136,13 @@ class _ReplayApplier(Applier):
             try:
                 return self._dispatch_table.find_logged(target, words[0])
             except CannotApply:  # a migration that this program lacks
-                return BoundCommand(
-                    words[0], self._refuse_missing, 1, UNLIMITED, self._dispatch_table.failures
-                )
+                return BoundCommand(words[0], self._refuse_missing, self._dispatch_table.failures)
         try:
             return super().find_command(target, words)
         except NodeFailure:
             command = BoundCommand(
                 unsigned(words[0]).lower(),
                 self._refuse_missing,
-                1,
-                UNLIMITED,
                 self._dispatch_table.failures,
             )
             # Two programs are compared run by run. If only one of them had this command and

@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.digests.running_digest import ALL, RunningDigest
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
@@ -48,9 +48,7 @@ class Tracer(RunningDigest):
 
         It accepts any number of words, and passes them on to `command`.
         """
-        return BoundCommand(
-            command.name, self._observer.watch(command), 1, UNLIMITED, command.failures
-        )
+        return BoundCommand(command.name, self._observer.watch(command), command.failures)
 
     def end(self, index: int) -> None:
         """Discard the applied entry's outcome, so that the next one starts afresh."""

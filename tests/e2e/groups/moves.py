@@ -42,7 +42,7 @@ class Group:
     def run(self, line):
         words = line.split()
         spec = SPECS[words[0]]
-        return slot_checked(self.router, spec, spec.function, spec.logged)(self.node, words)
+        return slot_checked(self.router, spec, spec.function, spec.write)(self.node, words)
 
     def changes(self):
         return chunks.take_chunk(self.store, self.router.touched, self.router.touched)

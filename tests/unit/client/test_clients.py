@@ -117,7 +117,7 @@ def test_a_script_whose_answer_is_lost_runs_once(scene: ProxiedNode) -> None:
 
 
 def test_every_logged_command_for_data_counts_as_a_write(scene: ProxiedNode) -> None:
-    names = [name for name, spec in SPECS.items() if spec.logged and not name.startswith("raft.")]
+    names = [name for name, spec in SPECS.items() if spec.write and not name.startswith("raft.")]
     cluster = rules.ClusterState(scene.proxy.addr)
     described = zip(names, scene.client().command("COMMAND", "INFO", *names), strict=True)
     repeated = {name for name, about in described if not cluster.learn(name, [about]).is_write}

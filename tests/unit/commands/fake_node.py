@@ -86,9 +86,9 @@ class FakeNode:
         row = self.worker.table.resolve(words[0])
         if row is None:
             raise unknown_command(words)
-        if not row.fits(len(words) - 1):
+        if not row.fits(words):
             raise arity_error(row.name)
-        if row.logged or self.logs_reads:
+        if row.write or self.logs_reads:
             self.index += 1
             self.clock_ms += self.step_ms
             self.store.begin(self.clock_ms)

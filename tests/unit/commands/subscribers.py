@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from pyraft_fast._commands.notifications.channels import PATTERN, PubSubMessage
+from pyraft_fast._commands.notifications.observing import observed_write
+from pyraft_fast._store.channels import PATTERN, PubSubMessage
 from pyraft_fast._store.words import text
 from pyraft_fast.errors import RaftException
 from tests.unit.commands.fake_node import FakeNode
@@ -28,11 +29,11 @@ class Telling(FakeNode):
 
     def ask(self, *words: Any) -> Any:
         row = self.worker.table.resolve(words[0])
-        if row is None or not row.logged or not row.fits(len(words) - 1):
+        if row is None or not row.write or not row.fits(words):
             return super().ask(*words)
         self.store.begin(self.clock_ms)
         try:
-            return self.store.changes.observed(row, row.function)(self, list(words))
+            return observed_write(self.store.changes, row, row.function)(self, list(words))
         except RaftException as error:
             return error
 

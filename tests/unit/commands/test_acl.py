@@ -12,7 +12,7 @@ from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.plans import plan_of
 from pyraft_fast._commands.acl.user import User, hash_of
-from pyraft_fast._commands.acl.users import STORE
+from pyraft_fast._commands.acl.users import STORE, users_of
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.store import Store
@@ -114,7 +114,7 @@ def without_commands(user: Any) -> Any:
 def is_plain(node: FakeNode, words: list[str]) -> bool:
     """Whether the fast permission check allows the command."""
     found = Catalogue(node.worker.table).look_up(words[0])
-    user = node.store.databases.users.find("u")
+    user = users_of(node.store).find("u")
     plan = None if found is None or user is None else plan_of(user, found, 1, 9)
     return plan is not None and plan.allows(words)
 
@@ -140,8 +140,8 @@ def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
             assert said == reworded(words, answer(their, *words)), (one, words)
             if is_plain(node, words[3:]):
                 assert said == "OK" or said.startswith("wrong number"), (one, words)
-    copy = User("copy", node.store.databases.users.find("u").encode())
-    assert copy.encode() == node.store.databases.users.find("u").encode()
+    copy = User("copy", users_of(node.store).find("u").encode())
+    assert copy.encode() == users_of(node.store).find("u").encode()
     answer(their, "acl", "deluser", "copy")
     rules = copy.encode().split("\n")  # Redis builds the same user from these
     assert answer(their, "acl", "setuser", "copy", *rules) == "OK"
@@ -283,14 +283,12 @@ def test_users_are_in_snapshots_and_no_password_is(node: FakeNode) -> None:
             store = other.databases.load(key, value)
         else:
             store.load_item(key, code, value, deadline)
-    other.databases.users.refresh()
-    assert (
-        other.databases.users.known["u"].encode() == node.store.databases.users.known["u"].encode()
-    )
-    assert other.databases.users.check("u", "secret").name == "u"
+    users_of(other).refresh()
+    assert users_of(other).known["u"].encode() == users_of(node.store).known["u"].encode()
+    assert users_of(other).check("u", "secret").name == "u"
     other.clear()
-    other.databases.users.refresh()
-    assert list(other.databases.users.known) == ["default"]
+    users_of(other).refresh()
+    assert list(users_of(other).known) == ["default"]
 
 
 def test_users_are_bounded(node: FakeNode) -> None:
@@ -318,7 +316,7 @@ def test_the_size_of_all_users_follows_every_change(node: FakeNode, monkeypatch)
     node.run("acl", "deluser", "a")
     assert node.ask("acl", "setuser", "c", long) == "OK"
     node.store.databases.clear()
-    node.store.databases.users.refresh()
+    users_of(node.store).refresh()
     assert node.ask("acl", "setuser", "d", long) == "OK"
 
 

@@ -53,7 +53,7 @@ def test_bitmaps_go_through_snapshots(node: FakeNode) -> None:
 
 
 def test_a_bitfield_that_only_reads_needs_no_log(node: FakeNode) -> None:
-    idle = declared(bits.do_bitfield).idle
-    assert idle is not None
-    assert idle(node, ["bitfield", "k", "GET", "u8", "0"]) == [0]
-    assert idle(node, ["bitfield", "k", "GET", "u8", "0", "SET", "u8", "0", "1"]) is NotImplemented
+    noop = declared(bits.do_bitfield).noop
+    assert noop is not None
+    assert noop(node, ["bitfield", "k", "GET", "u8", "0"]) == [0]
+    assert noop(node, ["bitfield", "k", "GET", "u8", "0", "SET", "u8", "0", "1"]) is NotImplemented

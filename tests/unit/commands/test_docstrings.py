@@ -12,7 +12,7 @@ from pyraft_fast._commands.spec import spec_for
 def cas(node, words):
     """`CAS key expected value`: sets a key."""
 
-print(spec_for("cas", cas, "write", 3, 3).keys.of(["cas", "k", "a", "b"]))
+print(spec_for("cas", cas, "write", 4, 4).keys.of(["cas", "k", "a", "b"]))
 '''
 
 

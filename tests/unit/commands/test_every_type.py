@@ -6,6 +6,7 @@ from itertools import product
 
 import pytest
 
+from pyraft_fast._commands.notifications.observing import with_events
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.footprint import Footprint
@@ -43,14 +44,14 @@ TYPES = {
 def ask(node: FakeNode, words: list[str]) -> None:
     """Run a command, with all that a node calls for it. Raises what is no RaftException."""
     spec = SPECS[words[0]]
-    if not spec.fits(len(words) - 1):
+    if not spec.fits(words):
         return
     for helper in filter(
-        None, (spec.weigh, spec.idle, node.store.changes.with_events(spec, spec.function))
+        None, (spec.estimate_reply, spec.noop, with_events(node.store.changes, spec, spec.function))
     ):
         with contextlib.suppress(RaftException):
             reply = helper(node, words)
-            if spec.price is not None and helper not in (spec.weigh, spec.idle):
+            if spec.price is not None and helper not in (spec.estimate_reply, spec.noop):
                 spec.price(node, words, reply)
 
 

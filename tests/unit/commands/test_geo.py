@@ -67,11 +67,11 @@ def test_more_places_than_can_be_looked_at_are_refused(
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
     node.run("geoadd", "k", "15", "37", "here")
-    idle = declared(geo.do_georadius).idle
-    assert idle is not None
+    noop = declared(geo.do_georadius).noop
+    assert noop is not None
     command = ["georadius", "k", "15", "37", "1", "km"]
-    assert idle(node, command) == ["here"]
-    assert idle(node, [*command, "STORE", "out"]) is NotImplemented
+    assert noop(node, command) == ["here"]
+    assert noop(node, [*command, "STORE", "out"]) is NotImplemented
 
 
 def scatter(node: FakeNode, rng: random.Random, center, degrees: float, count: int) -> None:

@@ -9,12 +9,12 @@ from tests.unit.commands.fake_node import FakeNode
 
 
 def test_elements_that_were_counted_need_no_log(node: FakeNode) -> None:
-    idle = declared(hyperloglog.do_pfadd).idle
-    assert idle is not None
-    assert idle(node, ["pfadd", "k", "a"]) is NotImplemented
+    noop = declared(hyperloglog.do_pfadd).noop
+    assert noop is not None
+    assert noop(node, ["pfadd", "k", "a"]) is NotImplemented
     assert node.run("pfadd", "k", "a", "b") == 1
-    assert idle(node, ["pfadd", "k", "b", "a"]) == 0
-    assert idle(node, ["pfadd", "k", "c"]) is NotImplemented
+    assert noop(node, ["pfadd", "k", "b", "a"]) == 0
+    assert noop(node, ["pfadd", "k", "c"]) is NotImplemented
     assert node.run("pfcount", "k") == 2
 
 

@@ -44,7 +44,7 @@ def test_a_built_in_write_changes_nothing_outside_a_write(call: Any, warm_max: i
         before = repr([*node.store.dump_items()])
         with suppress(RuntimeError, RaftException):
             row = node.worker.table.resolve(words[0])
-            if row is not None and row.fits(len(words) - 1):
+            if row is not None and row.fits(words):
                 call(node, row.function, [*words])
         assert repr([*node.store.dump_items()]) == before, words
         node.ask(*words)

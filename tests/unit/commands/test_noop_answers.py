@@ -1,6 +1,6 @@
 """A write that is answered without the log would have changed nothing, and got the same reply.
 
-The oracle is the command's own handler. Each random call first goes to its `idle` function. If that
+The oracle is the command's own handler. Each random call first goes to its `noop` function. If that
 gives an answer, the handler runs too, and neither may change the snapshot or report an event.
 """
 
@@ -9,6 +9,7 @@ import random
 import pytest
 
 from pyraft_fast._commands.noop import RUN_HERE
+from pyraft_fast._commands.notifications.observing import with_events
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.syntax import KEY_WORDS, pieces
 from pyraft_fast._native._resp import encode
@@ -41,7 +42,7 @@ ELSEWHERE = {"publish", "spublish", "function", "xreadgroup"}
 NAMES = [
     name
     for name, spec in SPECS.items()
-    if spec.idle is not None and not spec.is_blocking and name not in ELSEWHERE
+    if spec.noop is not None and not spec.is_blocking and name not in ELSEWHERE
 ]
 
 
@@ -79,12 +80,12 @@ def test_an_answer_without_the_log_is_that_of_the_handler(name):
     for lines in KEYS:
         node = None
         for words in calls_of(spec, rng):
-            if not spec.fits(len(words) - 1):
+            if not spec.fits(words):
                 continue
             node = node or node_with(lines, is_packed=rng.random() < 0.5)
             node.store.begin_read(node.store.entry_ms + 5)
             before = snapshot_of(node.store)
-            answer = answer_of(spec.idle, node, words)
+            answer = answer_of(spec.noop, node, words)
             assert answer is not RUN_HERE
             assert snapshot_of(node.store) == before, words
             if answer is NotImplemented or isinstance(answer, RaftException):
@@ -92,7 +93,7 @@ def test_an_answer_without_the_log_is_that_of_the_handler(name):
 
             node.store.begin(node.store.now_ms)  # an entry removes the expired key
             before, ear = snapshot_of(node.store), Subscriber(node)
-            handler = node.store.changes.with_events(spec, spec.function)
+            handler = with_events(node.store.changes, spec, spec.function)
             assert encode(answer_of(handler, node, words), 3) == encode(answer, 3), (lines, words)
             assert (snapshot_of(node.store), ear.take()) == (before, []), (lines, words)
             node = None

@@ -55,7 +55,7 @@ def test_common_commands_leave_a_collection_packed(kind: str) -> None:
         node.run("del", "k")
         node.run(*FILLS[kind])
         words, row = [name, "k", *rest], node.worker.table.resolve(name)
-        for look_ahead in (row.idle, row.weigh):
+        for look_ahead in (row.noop, row.estimate_reply):
             if look_ahead is not None:
                 look_ahead(node, words)
         node.run(*words)
@@ -121,7 +121,7 @@ def test_views_do_what_unpacked_collections_do(family: Any, seed: int) -> None:
             command = ["del", "a", "b"]
         elif turn % 200 > 150 and command[1:2] == ["a"] and command[2:] and rng.random() < 0.3:
             # Only a program can pass these. The log would join the escaped bytes into a character.
-            is_logged = viewing.worker.table.resolve(command[0]).logged
+            is_logged = viewing.worker.table.resolve(command[0]).write
             command[-1] = rng.choice([7, b"x", 1.5 if is_logged else "\udcc3\udca9"])
         if rng.random() < 0.02:
             keys = [dealer.key()]

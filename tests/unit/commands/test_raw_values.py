@@ -263,7 +263,7 @@ def test_a_container_gets_raw_texts_unless_a_program_holds_it(
 
 def test_each_command_that_stores_values_in_a_container_is_among_the_additions() -> None:
     specs = [spec for spec in SPECS.values() if spec.group in ("hash", "list", "stream")]
-    storing = {spec.name for spec in specs if spec.values and spec.logged and spec.grows}
+    storing = {spec.name for spec in specs if spec.values and spec.write and spec.grows}
     assert storing <= {words[0] for _, words in ADDITIONS}
 
 

@@ -57,17 +57,17 @@ def test_script_is_refused_in_the_words_of_its_level(level: int, text: str) -> N
 
 def test_polling_consumer_needs_a_log_entry_only_every_ten_seconds() -> None:
     words = ["xreadgroup", "group", "g", "c", "block", "0", "streams", "s", ">"]
-    idle: Any = SPECS["xreadgroup"].idle
+    noop: Any = SPECS["xreadgroup"].noop
     old, node = at_level(5), at_level(6)
     for one in (old, node):
         one.run("xgroup", "create", "s", "g", "$", "mkstream")
-    assert isinstance(idle(old, words), Wait)
+    assert isinstance(noop(old, words), Wait)
     for _ in range(2):
-        assert idle(node, words) is NotImplemented
+        assert noop(node, words) is NotImplemented
         assert isinstance(node.run(*words), Wait)
         node.clock_ms += 9_999
         assert shown(node.run("xinfo", "consumers", "s", "g"))[0]["idle"] == 9_999
-        assert isinstance(idle(node, words), Wait)
+        assert isinstance(noop(node, words), Wait)
         node.clock_ms += 1
         node.store.begin_read(node.clock_ms)
 

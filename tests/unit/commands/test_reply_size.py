@@ -27,10 +27,10 @@ def weigh_all(node: FakeNode) -> dict[str, list[int]]:
     for name, entry in RedisWorker().handler.items():
         if name in CALLBACKS:
             continue
-        weigh, least = declared(entry[0]).weigh, declared(entry[0]).weigh_least
-        if weigh is not None:
+        estimate, least = declared(entry[0]).estimate_reply, declared(entry[0]).estimate_words_min
+        if estimate is not None:
             counts = range(max(entry[2], least - 1), (entry[3] or 4) + 1)
-            said[name] = [weigh(node, [name, "k", *["3"] * (count - 1)]) for count in counts]
+            said[name] = [estimate(node, [name, "k", *["3"] * (count - 1)]) for count in counts]
     return said
 
 
@@ -61,11 +61,11 @@ def test_the_reply_size_of_xreadgroup_is_estimated_up_to_its_count(node: FakeNod
     for _ in range(100):
         node.run("xadd", "k", "*", "ab", "x" * 98)
     node.run("xgroup", "create", "k", "g", "0")
-    weigh = declared(RedisWorker().handler["xreadgroup"][0]).weigh
+    estimate = declared(RedisWorker().handler["xreadgroup"][0]).estimate_reply
     words = ["xreadgroup", "GROUP", "g", "ann", "STREAMS", "k", ">"]
-    assert weigh(node, words) == 10_000
-    assert weigh(node, [*words[:4], "COUNT", "20", *words[4:]]) == 2000
-    assert weigh(node, [*words[:4], "COUNT", "2", *words[4:]]) == 0
+    assert estimate(node, words) == 10_000
+    assert estimate(node, [*words[:4], "COUNT", "20", *words[4:]]) == 2000
+    assert estimate(node, [*words[:4], "COUNT", "2", *words[4:]]) == 0
 
 
 def test_the_estimate_for_a_sorted_set_does_not_walk_over_deleted_members(node: FakeNode) -> None:

@@ -80,7 +80,7 @@ def test_arguments_are_converted_or_refused_before_the_function_runs():
 def test_the_keys_are_those_that_are_annotated(parameters, keys):
     described = spec(defined(parameters))
     assert [key for key, _ in described.keys_in(["name", *"abc"])] == list(keys)
-    assert described.keys.last <= described.least, "cluster clients look up every position"
+    assert described.keys.last < described.words_min, "cluster clients look up every position"
     assert described.has_any_key == (not keys)
 
 
@@ -137,7 +137,7 @@ def test_other_decorators_stand_on_either_side_and_earlier_versions_keep_their_a
     def newer(node, a, b): ...
 
     described = spec(newer)
-    assert (described.least, described.most, described.grows) == (1, 2, False)
+    assert (described.words_min, described.words_max, described.grows) == (2, 3, False)
     with pytest.raises(CommandError, match="wrong number"):
         described.stated.earlier[1](None, ["name", "a", "b"])
 
@@ -204,7 +204,7 @@ def fresh(function):
         (raft.version(2, earlier={1: price_1}), "stated"),
         (no_growth, "grows"),
         (may_wait, "may_wait"),
-        (idle(price_1), "idle"),
+        (idle(price_1), "noop"),
     ],
 )
 def test_a_mark_counts_below_the_programs_own_decorators(decorator, field):

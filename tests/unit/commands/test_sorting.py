@@ -33,10 +33,10 @@ def test_parts_of_a_character_make_the_key_that_they_spell(node: FakeNode) -> No
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
     node.run("rpush", "l", "2", "1")
-    idle = declared(sort.do_sort).idle
-    assert idle is not None
-    assert idle(node, ["sort", "l"]) == ["1", "2"]
-    assert idle(node, ["sort", "l", "STORE", "out"]) is NotImplemented
+    noop = declared(sort.do_sort).noop
+    assert noop is not None
+    assert noop(node, ["sort", "l"]) == ["1", "2"]
+    assert noop(node, ["sort", "l", "STORE", "out"]) is NotImplemented
 
 
 def test_a_short_command_cannot_look_up_keys_for_long(

@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast._commands.spec import SPECS, CommandSpec, Source
-from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
+from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED, Keys, keys_of, limits_of
 from pyraft_fast._server.clients.features import (
     connection_commands,  # the last module with commands
 )
@@ -34,19 +34,19 @@ OUR_OWN = {
 @pytest.mark.parametrize(
     ("syntax", "limits", "keys"),
     [
-        ("", (0, 0), NO_KEYS),
-        ("pattern", (1, 1), NO_KEYS),
-        ("key", (1, 1), ONE),
-        ("key [count]", (1, ANY), ONE),
-        ("key member ...", (2, ANY), ONE),
-        ("key <BEFORE|AFTER> pivot element", (4, 4), ONE),
-        ("key ...", (1, ANY), Keys(1, -1, 1)),
-        ("key ... timeout", (2, ANY), Keys(1, -2, 1)),
-        ("destination key ...", (2, ANY), Keys(1, -1, 1)),
-        ("source destination", (2, 2), Keys(1, 2, 1)),
-        ("<ENCODING|HELP> [key]", (1, ANY), Keys(2, 2, 1)),
-        ("destination numkeys key ...", (3, ANY), Keys(1, 1, 1, count_at=2)),
-        ("timeout numkeys key ... <MIN|MAX> [COUNT count]", (4, ANY), Keys(count_at=2)),
+        ("", (1, 1), NO_KEYS),
+        ("pattern", (2, 2), NO_KEYS),
+        ("key", (2, 2), ONE),
+        ("key [count]", (2, UNLIMITED), ONE),
+        ("key member ...", (3, UNLIMITED), ONE),
+        ("key <BEFORE|AFTER> pivot element", (5, 5), ONE),
+        ("key ...", (2, UNLIMITED), Keys(1, -1, 1)),
+        ("key ... timeout", (3, UNLIMITED), Keys(1, -2, 1)),
+        ("destination key ...", (3, UNLIMITED), Keys(1, -1, 1)),
+        ("source destination", (3, 3), Keys(1, 2, 1)),
+        ("<ENCODING|HELP> [key]", (2, UNLIMITED), Keys(2, 2, 1)),
+        ("destination numkeys key ...", (4, UNLIMITED), Keys(1, 1, 1, count_at=2)),
+        ("timeout numkeys key ... <MIN|MAX> [COUNT count]", (5, UNLIMITED), Keys(count_at=2)),
     ],
 )
 def test_a_syntax_says_how_many_words_there_are_and_which_are_keys(

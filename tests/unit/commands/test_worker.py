@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.table import CALLBACKS, spec_of
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.certificates import ClientContexts
@@ -38,11 +39,11 @@ def test_users_entries_win_and_changes_are_seen_at_once() -> None:
     assert worker.table.resolve("GET").name == "get"
     worker.handler["get"] = [one, "r", 0, 2]
     row = worker.table.resolve("Get")
-    assert (row.function, row.least, row.most, row.logged) == (one, 0, 2, False)
+    assert (row.function, row.words_min, row.words_max, row.write) == (one, 1, 3, False)
     worker.handler["get"][0] = two
     assert worker.table.resolve("get").function is two
     worker.handler["get"][1] = "we"
-    assert worker.table.resolve("get").logged
+    assert worker.table.resolve("get").write
     del worker.handler["get"]
     assert worker.table.resolve("get").kind == "read"
     worker.worker_list[1].handler["get"] = (one, "r", 1, 1)
@@ -164,7 +165,7 @@ def test_flags_decide_whether_a_handler_is_logged_or_local(
     flags: str, logged: bool, local: bool
 ) -> None:
     row = spec_of("x", [one, flags, 1, 2])
-    assert (row.logged, row.local) == (logged, local)
+    assert (row.write, row.local) == (logged, local)
 
 
 @pytest.mark.parametrize(
@@ -175,7 +176,7 @@ def test_argument_limits_decide_the_arity(
     low: int, high: int, fitting: set[int], arity: int
 ) -> None:
     row = spec_of("x", [one, "r", low, high])
-    assert {count for count in range(5) if row.fits(count)} == fitting
+    assert {count for count in range(5) if row.fits(["x", *"a" * count])} == fitting
     assert row.arity == arity
 
 
@@ -321,7 +322,7 @@ def test_an_extra_worker_speaks_its_own_protocol(listening: Any) -> None:
 def test_an_extra_worker_asks_for_the_password_of_the_node(listening: Any) -> None:
     worker, node = listening
     node.settings = Settings("1", "127.0.0.1:5010", password="secret")
-    node.store.databases.users.ask_for("secret")
+    users_of(node.store).ask_for("secret")
     with connect(worker) as sock, sock.makefile("rb") as replies:
         sock.sendall(b"one\nnosuch\nauth wrong\none\nauth secret\none\nbye\n")
         lines = [line.decode().strip().partition(" ")[0] for line in replies]
@@ -335,7 +336,7 @@ def test_an_extra_worker_greets_as_the_node_does() -> None:
     worker.handler = {"map": [lambda node, words: {"a": 1}, "r", 0, 0]}
     node = ProposingNode(worker)
     node.settings = Settings("1", "127.0.0.1:5010", password="secret")
-    node.store.databases.users.ask_for("secret")
+    users_of(node.store).ask_for("secret")
     worker.start(node)
     said = b"HELLO 3\r\nHELLO 3 AUTH default no\r\nHELLO 3 AUTH default secret\r\nMAP\r\nQ\r\n"
     try:
@@ -358,7 +359,7 @@ def test_relaying_gives_the_password(listening: Any) -> None:
     asking = Worker("127.0.0.1:0")
     asking.handler, asking.worker_offset = worker.handler, 2
     asking.start(node)
-    node.store.databases.users.ask_for("changed since the start")
+    users_of(node.store).ask_for("changed since the start")
     leader = FakeNode()
     leader.addr = f"127.0.0.1:{asking._listener.port - 2}"
     try:

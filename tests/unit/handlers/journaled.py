@@ -69,7 +69,7 @@ class Node(DataView):
 
     def run(self, *words):
         spec = WORKER.table.resolve(words[0])
-        if spec is None or not spec.fits(len(words) - 1):
+        if spec is None or not spec.fits(words):
             raise CommandError("no such command")
         return self._apply(BUILT_IN, spec.function, list(words))
 

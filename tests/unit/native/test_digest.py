@@ -406,7 +406,7 @@ def test_a_noted_handler_is_logged_by_name_and_effect() -> None:
             raise ValueError(f"at {id(words):#x}")
         return "done"
 
-    row = BoundCommand("put", put, 0, 9, {})
+    row = BoundCommand("put", put, {})
     noted = DigestedCommand(row, store.tracker, store.data, store.deadlines)
     assert noted.name == "put" and noted.failure == row.failure
     assert noted.function(None, ["put", "good"]) == "done"

@@ -200,7 +200,7 @@ def test_a_limit_begins_anew_after_its_time(run: Staged) -> None:
     assert run("limits.use", "ann", 3, "60")["is_granted"] == 0
     assert run("limits.use", "bob", 3, "60", 4)["is_granted"] == 0
     assert run("limits.amount", "bob") == 0
-    look = declared(run.node.get_handler_func("limits.use")).idle
+    look = declared(run.node.get_handler_func("limits.use")).noop
     assert look(run.node, ["limits.use", "ann", 3, "60"])["left"] == 0, "it needs no entry"
     run.cluster.pass_time(60)
     assert run("limits.use", "ann", 3, "60")["left"] == 2

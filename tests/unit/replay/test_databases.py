@@ -51,8 +51,7 @@ def test_a_snapshot_shows_where_a_database_begins(written: str) -> None:
 
 
 def run(observer: Any, node: FakeNode) -> None:
-    row = BoundCommand("set in database 3", within(do_set, 3), 1, 9, {})
-    row.target = -3
+    row = BoundCommand("set in database 3", within(do_set, 3), {}, target=-3)
     observer.watch(row)(node, ["set", "k", "other"])
 
 

@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.spec import READS, built_in
 from pyraft_fast._output.escapes import unescaped
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
@@ -80,7 +81,7 @@ def search_step(
     number = main.databases.find(database)
     if not 0 <= cursor < HASHES:
         raise CommandError("invalid cursor")
-    user = main.databases.users.known.get(login)
+    user = users_of(main).known.get(login)
     if user is None:
         raise CommandError("the user no longer exists")
     store, matches = main.databases.enter(number), _matcher(pattern)

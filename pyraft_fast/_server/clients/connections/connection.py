@@ -36,7 +36,6 @@ from pyraft_fast._base.refusals import TooManyClients
 from pyraft_fast._calling.packed_calls import pack_reply
 from pyraft_fast._commands.envelope import wrap_answer
 from pyraft_fast._commands.gate import Caller
-from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._config.address import address_of
 from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._resp import drain, encode_into
@@ -55,6 +54,7 @@ from pyraft_fast._server.digests.held_replies import OUTAGES
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode
+from pyraft_fast._store.channels import PubSubMessage, deliver_each
 from pyraft_fast._store.targets import NOWHERE
 from pyraft_fast.errors import (
     ClusterDown,
@@ -100,7 +100,8 @@ def _is_free(value: object, source: object) -> bool:
     if not isinstance(source, BoundCommand):
         return isinstance(value, RaftException)  # a refusal
     command = source
-    return not (command.read or command.write or command.needs_data) or isinstance(value, OUTAGES)
+    uses_data = command.read or command.write or command.spec.needs_data
+    return not uses_data or isinstance(value, OUTAGES)
 
 
 class Mode(Protocol):

@@ -56,7 +56,7 @@ class ReplyBudget:
             return False
         return (
             command.estimate_reply is None
-            or len(words) < command.estimate_least  # shorter calls have small replies
+            or len(words) < command.estimate_words_min  # shorter calls have small replies
             or self._reserve(requester, command, words)
         )
 
@@ -129,7 +129,7 @@ class ReplyBudget:
         for command, words in commands:
             if command.read:
                 reply_bytes += self._read_bytes(command, words)
-            elif len(words) >= command.estimate_least:
+            elif len(words) >= command.estimate_words_min:
                 reply_bytes += self._reply_bytes(command, words)
         # Unlike `_reserve`, this may refuse with nothing in flight: the transaction still runs, and
         # only makes the client's later commands wait.

@@ -20,7 +20,7 @@ from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast._commands.blocking import Unblocked
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, CommandSpec, sub
-from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients.connections.connection import (
     REPLY_OFF,
@@ -174,7 +174,7 @@ COMMANDS["acl"] = replace(ACL["acl"], function=acl)
     "QUIT",
     "1.0.0",
     "Ends the connection.",
-    most=ANY,
+    words_max=UNLIMITED,
     before_auth=True,
     in_multi=True,
     fast=True,
@@ -553,16 +553,17 @@ SUBCOMMANDS: Final = (
     sub("REPLY <ON|OFF|SKIP>", "Chooses whether commands are answered.", client_reply),
     sub("NO-EVICT <ON|OFF>", "Exempts from `maxmemory-clients`.", client_on_off, acl=_ADMIN),
     sub("NO-TOUCH <ON|OFF>", "Accepted.", client_on_off, acl=_ADMIN),
-    sub("PAUSE timeout [WRITE|ALL]", "Holds commands.", client_pause, most=3, acl=_ADMIN),
+    sub("PAUSE timeout [WRITE|ALL]", "Holds commands.", client_pause, words_max=4, acl=_ADMIN),
     sub("UNPAUSE", "Ends a pause.", client_unpause, acl=_ADMIN),
-    sub("UNBLOCK id [TIMEOUT|ERROR]", "Ends a client's wait.", client_unblock, most=3, acl=_ADMIN),
+    sub("UNBLOCK id [TIMEOUT|ERROR]", "Ends a client's wait.", client_unblock, words_max=4,
+        acl=_ADMIN),
     sub("TRACKING <ON|OFF> [option ...]", "Asks for invalidation messages.",
         tracking_commands.client_tracking),
     sub("TRACKINGINFO", "Describes the tracking.", tracking_commands.client_trackinginfo),
     sub("CACHING <YES|NO>", "Chooses whether to track a read.", tracking_commands.client_caching),
     sub("GETREDIR", "Returns who gets the invalidations.", tracking_commands.client_getredir),
     sub("CONSISTENCY [level] [milliseconds]", "Shows or sets the read level.", client_consistency,
-        most=3, harmless=True),
+        words_max=4, harmless=True),
     sub("HELP", "Lists the subcommands.", client_help),
 )  # fmt: skip
 

@@ -30,4 +30,10 @@ def in_steps(command: BoundCommand, read_level: ReadMode, calls: CallQueue) -> B
         calls.resume(call, command.as_read(read))  # the gate has admitted it once already
         return call.future
 
-    return BoundCommand(command.name, begin, command.least, command.most, command.failures)
+    return BoundCommand(
+        command.name,
+        begin,
+        command.failures,
+        words_min=command.words_min,
+        words_max=command.words_max,
+    )

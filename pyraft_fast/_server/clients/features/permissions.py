@@ -21,11 +21,10 @@ from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
 from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, signature_of, wrapper_of
 from pyraft_fast._commands.acl.scope import needs_scope, scope_signature
 from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
-from pyraft_fast._commands.acl.users import DEFAULT
+from pyraft_fast._commands.acl.users import DEFAULT, users_of
 from pyraft_fast._commands.admin.cluster import refuse_probe
 from pyraft_fast._commands.envelope import ONCE, split_envelope, unwrapped, wrap
-from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
-from pyraft_fast._commands.notifications.channels import PATTERN
+from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, GatedCommand
 from pyraft_fast._commands.signed_names import signature_in, with_signature, without_signature
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connections.connection import Connection, connections_of
@@ -36,6 +35,7 @@ from pyraft_fast._server.clients.features.transactions import Transaction
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.groups.interface import ProofState
+from pyraft_fast._store.channels import PATTERN
 from pyraft_fast._store.rules import SCOPED_KEYS
 from pyraft_fast.errors import NoAuth, RaftException, TryAgain, WrongPass
 from pyraft_fast.future import Future
@@ -83,7 +83,7 @@ class ClientIdentity(Caller):
     def login_error(self) -> RaftException:
         return self._permissions.stranger_error(self._connection()) or super().login_error()
 
-    def denial(self, command: Signature, words: Any) -> RaftException | None:
+    def denial(self, command: GatedCommand, words: Any) -> RaftException | None:
         connection = self._connection()
         if connection.is_packed:
             words = [as_text(word) for word in words]
@@ -105,7 +105,7 @@ class Permissions:
         applier: Applier,
         refuse_stranger: Callable[[bool, str, str], RaftException | None],
     ) -> None:
-        self.users = users = front.host.store.databases.users
+        self.users = users = users_of(front.host.store)
         self._front = front
         self._startup_access = startup_access
         self._applier = applier
@@ -207,7 +207,7 @@ class Permissions:
     # Authorization
 
     def check(
-        self, connection: Connection, command: Signature, words: Words
+        self, connection: Connection, command: GatedCommand, words: Words
     ) -> RaftException | None:
         """Return the error for a command that the user may not run, or None. Updates ACL LOG."""
         caller = connection.caller
@@ -235,7 +235,7 @@ class Permissions:
             return refused_at_exec(denial)
         return refused(denial, caller.user.name)
 
-    def _plan(self, user: User, command: Signature) -> Plan | None:
+    def _plan(self, user: User, command: GatedCommand) -> Plan | None:
         """Return the cached quick check of one command for one user, if there is one.
 
         A plan can only allow a call. All other calls get the full check in `_denial`.
@@ -248,7 +248,11 @@ class Permissions:
         plans: dict[str, Plan | None] = user.plans[1]
         if command.name not in plans:
             found = self._catalogue.look_up(command.name) if command.read or command.write else None
-            plan = None if found is None else plan_of(user, found, command.least, command.most)
+            plan = (
+                None
+                if found is None
+                else plan_of(user, found, command.words_min, command.words_max)
+            )
             plans[command.name] = plan
         return plans[command.name]
 
@@ -311,7 +315,7 @@ class Permissions:
         spec = self._catalogue.find(words)
         if spec is None or not needs_scope(spec):
             return ""
-        if spec.logged and self._front.host.store.level < SCOPED_KEYS:  # some nodes cannot run it
+        if spec.write and self._front.host.store.level < SCOPED_KEYS:  # some nodes cannot run it
             return ""
         return scope_signature(user, spec, words)
 

@@ -19,9 +19,9 @@ from typing import Any, Final
 
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down, split_addr
-from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.link.members import MemberInfo
+from pyraft_fast._store.channels import Channels
 
 SWITCH: Final = "+switch-master"
 NAMING: Final = re.compile(r"[a-z+]")  # a pattern with one of these, such as `+s*`, means events

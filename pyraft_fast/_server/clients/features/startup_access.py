@@ -14,6 +14,7 @@ since the last save. A node that starts with such a file allows nothing until it
 import contextlib
 from typing import Final
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.availability import Availability, Standing
@@ -51,7 +52,7 @@ class StartupAccess:
         self._roles, self._availability = standing.roles, availability
         self._applier, self._stall, self._readiness = applier, standing.stall, readiness
         self._gate = host.command_gate
-        self._users = host.store.databases.users
+        self._users = users_of(host.store)
         self._path = NodeFile.USERS.path(context.settings.folder, host.nid)
         self._grace_until = float("inf")
         self._cluster = 0

@@ -12,7 +12,13 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._base.limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
-from pyraft_fast._commands.notifications.channels import (
+from pyraft_fast._commands.spec import SPECS, Commands
+from pyraft_fast._native._resp import encode_into
+from pyraft_fast._native._routing import slot_of
+from pyraft_fast._server.clients.connections.connection import Connection
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.host import Host
+from pyraft_fast._store.channels import (
     KINDS,
     NAMED,
     PATTERN,
@@ -20,12 +26,6 @@ from pyraft_fast._commands.notifications.channels import (
     Channels,
     PubSubMessage,
 )
-from pyraft_fast._commands.spec import SPECS, Commands
-from pyraft_fast._native._resp import encode_into
-from pyraft_fast._native._routing import slot_of
-from pyraft_fast._server.clients.connections.connection import Connection
-from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.host import Host
 from pyraft_fast.errors import ClusterDown, CommandError, ExecAbort, RaftException
 from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Push

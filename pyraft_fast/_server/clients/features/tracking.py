@@ -16,12 +16,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyraft_fast._base.limits import TRACKED_BYTES_MAX
-from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._server.clients.connections.connection import Connection, connections_of
 from pyraft_fast._server.clients.features import subscriptions
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._store.channels import PubSubMessage
 from pyraft_fast._store.words import Handler
 from pyraft_fast.errors import CommandError
 
@@ -123,10 +123,8 @@ class TrackedClient:
             return function(node, words)
 
         is_script = command.spec.runs_script
-        tracked = command.as_read(partial(self.run_script, function) if is_script else run)
-        # The gate checks the number of words by these limits, which `as_read` does not copy.
-        tracked.least, tracked.most = command.least, command.most
-        return tracked
+        tracked = partial(self.run_script, function) if is_script else run
+        return command.as_read(tracked, has_limits=True)  # the gate has yet to check its words
 
     def is_write_tracked(self) -> bool:
         """Whether the write that is being applied for this client may have been sent as tracked."""

@@ -42,7 +42,7 @@ from pyraft_fast._server.clients.client_state import WORD_BYTES
 from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.clients.connections.connection_state import NOTHING, WaitReason
 from pyraft_fast._server.clients.connections.parked import ParkedReply
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.host import Host
@@ -413,11 +413,7 @@ def exec_words(transaction: Transaction) -> ExecWords:
 @cache
 def _exec_command(read_count: int) -> BoundCommand:
     """A command for a transaction that runs as one read, and counts as `read_count` reads."""
-    command = BoundCommand("exec", _run_reads, 1, UNLIMITED, {}, UNREPORTED)
-    command.read = True
-    command.read_count = read_count
-    command.runs_program = True  # any of its reads may, and the applier then limits their time
-    return command
+    return BoundCommand.for_transaction(_run_reads, UNREPORTED, read_count)
 
 
 def _run_reads(host: object, words: ExecWords) -> object:
@@ -486,8 +482,7 @@ def is_checked_at_exec(
     return (
         spec.is_built_in
         and (command.read or command.write)
-        # A spec's limits count only the arguments, without the command's name.
-        and spec.least < spec.most < len(words) - 1
+        and spec.words_min < spec.words_max < len(words)
     )
 
 

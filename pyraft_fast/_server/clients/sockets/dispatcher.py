@@ -15,6 +15,7 @@ from asyncio import Transport
 from typing import Any
 
 from pyraft_fast._calling.packed_calls import unpack_call
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.envelope import inner_command, inner_name, is_wrapped
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.pins import mark_as_text
@@ -377,7 +378,7 @@ class Dispatcher:
             client.transaction.accept(client, command, words)  # a RESP2 subscriber
         elif (
             command.noop is not None
-            and len(words) >= command.noop_least  # a call with fewer words is never a no-op
+            and len(words) >= command.noop_words_min  # a call with fewer words is never a no-op
             and reader.is_noop(client, command, words)
         ):
             command.stats.calls += 1
@@ -455,7 +456,7 @@ class Dispatcher:
         """Replace `RAFT X` or `RAFT.X` by its real spelling, in place. Returns whether it did."""
         real = respelled(words)
         # The other spelling must not bring back a command that `rename-command` has hidden.
-        if real is None or real[0] in self._front.host.store.databases.users.renames:
+        if real is None or real[0] in users_of(self._front.host.store).renames:
             return False
         words[:] = real
         return True
@@ -475,7 +476,7 @@ class Dispatcher:
     def _refuse(self, command: BoundCommand | None, words: list[str], error: RaftException) -> None:
         """Answer a command with the gate's error, and apply the side effects of that refusal."""
         client = self.connection
-        is_malformed = command is None or not command.least <= len(words) <= command.most
+        is_malformed = command is None or not command.words_min <= len(words) <= command.words_max
         if is_malformed and is_http(words):
             # The body of an HTTP request must not be run as commands.
             client.close()

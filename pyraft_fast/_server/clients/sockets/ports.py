@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._config.passwords import is_pipe
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.loggers import get_logger
@@ -71,7 +72,7 @@ class Ports:
         self._password: PasswordFile | None = None
         # A pipe, as from <(vault read ...), cannot be read again.
         if settings.password_file and not is_pipe(settings.password_file):
-            users = front.host.store.databases.users
+            users = users_of(front.host.store)
             self._password = PasswordFile(settings.password_file, users, front.host.log_warn)
 
         self._context: Reloadable[ClientContexts] | None = None

@@ -53,7 +53,7 @@ class Machine:
         self.nid = nid
         self.running_digest = RunningDigest(mode, self.store)
         self.comparer = DigestComparer(nid, self.running_digest)
-        self.row = BoundCommand("put", self._put, 0, 9, {})
+        self.row = BoundCommand("put", self._put, {})
         self.members(voters, learners)
 
     def _put(self, _: Any, words: list[Any]) -> None:

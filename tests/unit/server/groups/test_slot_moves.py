@@ -165,7 +165,7 @@ def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
 
 @pytest.mark.parametrize("handler", [lambda node, words: None, SPECS["set"].function])
 def test_handlers_whose_keys_the_nodes_have_not_agreed_on_are_refused(moving, handler):
-    spec = confined_for_log(moving[0].router, spec_for("put", handler, WRITE, 2, 2), 0)
+    spec = confined_for_log(moving[0].router, spec_for("put", handler, WRITE, 3, 3), 0)
     run = slot_checked(moving[0].router, spec, spec.function, True)
     with pytest.raises(CommandError, match="its keys are not known"):
         run(moving[0].node, ["put", "a", "1"])

@@ -9,11 +9,13 @@ from typing import Any
 import pytest
 
 import tests
+from pyraft_fast._commands.spec import WRITE, CommandSpec, Source
 from pyraft_fast._native import _entry
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._server.apply.applier import PIGGYBACKED, NodeFailure
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.connections.connection_state import WaitReason
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import Rounds
 from pyraft_fast.errors import InvariantError, RaftException
 from tests import ROOT
@@ -70,8 +72,14 @@ def logged(world: ScriptedNode, **values: Any) -> None:
         return value
 
     for name in values:
-        world.dispatch_table[name] = world.command("set")
-        world.dispatch_table[name].name, world.dispatch_table[name].function = name, function
+        world.dispatch_table[name] = BoundCommand.for_calls(
+            CommandSpec(name, kind=WRITE, source=Source.BUILT_IN), function, {}
+        )
+
+
+def make_read(world: ScriptedNode, name: str) -> None:
+    write = world.dispatch_table[name]
+    world.dispatch_table[name] = write.as_read(write.function)
 
 
 def ran(world: ScriptedNode) -> list[Any]:
@@ -106,7 +114,7 @@ def test_a_handler_out_of_memory_stops_the_node(is_own: bool) -> None:
 def test_replies_go_to_the_sender_of_each_command() -> None:
     world = ScriptedNode()
     logged(world, a="A", r="R", v=ValueError("odd"), e=RaftException("no"))
-    world.dispatch_table["r"].read, world.dispatch_table["r"].write = True, False
+    make_read(world, "r")
     line, call = world.slots[0], world.call
     line.send(["a", "1"], ["r", "1"], ["v", "1"])
     for name in "ae":
@@ -127,7 +135,7 @@ def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     """Like any read, it has changed nothing, and other nodes do not run it."""
     world = ScriptedNode()
     logged(world, a="A", m=MemoryError())
-    world.dispatch_table["m"].read, world.dispatch_table["m"].write = True, False
+    make_read(world, "m")
     line = world.slots[0]
     line.send(["a", "1"], ["m", "1"])
     world.turn_ends()

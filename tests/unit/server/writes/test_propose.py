@@ -6,6 +6,7 @@ import msgpack
 import pytest
 
 from pyraft_fast._base import limits
+from pyraft_fast._commands.spec import READ, WRITE, CommandSpec
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
@@ -220,7 +221,7 @@ def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
     proposer.set_serving(False)
     group = read_group("linearizable")
     group.deadline = bench.loop.now + 0.5  # it has already waited a long time
-    reader.queue_read(group, BoundCommand("get", print, 2, 2, {}), ["get", "k"])
+    reader.queue_read(group, BoundCommand("get", print, {}), ["get", "k"])
     proposer.write(reader, ["set", "k", "v"], 0)
     proposer.sweep(bench.loop.now + 0.4 - SOONER)
     assert reader.answers == []
@@ -316,8 +317,9 @@ def waiting(bench: PipedProposer, requester: Requester, rows: str, waited: float
     group = read_group("linearizable", confirmed=True)
     group.deadline = bench.loop.now - waited + propose.ANSWER_SECONDS
     for kind in rows:
-        row = BoundCommand("name", print, 2, 2, {})
-        row.read, row.write = kind == "r", kind == "w"
+        row = BoundCommand.for_calls(
+            CommandSpec("name", kind=READ if kind == "r" else WRITE), print, {}
+        )
         requester.queue_read(group, row, ["name", "key"])
 
 

@@ -1,9 +1,9 @@
 """What a node publishes on Sentinel's channels."""
 
-from pyraft_fast._commands.notifications.channels import PATTERN, Channels, PubSubMessage
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.clients.features.sentinel_events import SentinelEvents
 from pyraft_fast._server.link.members import MemberInfo
+from pyraft_fast._store.channels import PATTERN, Channels, PubSubMessage
 
 ONE, TWO, THREE = (MemberInfo(str(n), f"127.0.0.1:50{n}0", n, "voter") for n in (1, 2, 3))
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._ipc.pipe import RoleStatus
 from tests.unit.server.fake import FakeLog, eventually, running, service
 
@@ -33,7 +34,7 @@ def withhold(log, role):
             node.consensus().events.resend()
 
         node.in_loop(deliver)
-        assert node.store.databases.users.are_current.wait(30)
+        assert users_of(node.store).are_current.wait(30)
 
     return catch_up
 
@@ -65,7 +66,7 @@ def test_a_replay_of_a_time_without_a_password_lets_no_stranger_in(tmp_path):
     catch_up = withhold(log, FOLLOWER)
     log.records = first_part
     with running(tmp_path / "new", log) as node:
-        eventually(lambda: not node.store.databases.users.lets_in)
+        eventually(lambda: not users_of(node.store).lets_in)
         with node.client() as stranger:
             assert codes(stranger.ask("get salary", "set salary 2")) <= {"-LOADING", "-NOAUTH"}
             catch_up(node)
@@ -88,7 +89,7 @@ def test_operators_can_inspect_a_node_that_finds_no_majority(tmp_path):
 def test_a_password_that_was_revoked_while_the_node_was_down_reaches_no_data(tmp_path):
     log = locked_log(tmp_path / "down")
     with running(tmp_path / "up", log) as node, node.client() as client:
-        eventually(lambda: "op" in node.store.databases.users.known)
+        eventually(lambda: "op" in users_of(node.store).known)
         assert client.ask("auth op pw", "acl setuser op <pw >new") == ["OK", "OK"]
     catch_up = withhold(log, FOLLOWER)
     with running(tmp_path / "down", log) as node, node.client() as client:

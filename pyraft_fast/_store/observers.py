@@ -1,24 +1,22 @@
-"""Observes commands for keyspace notifications, client caches and eviction.
+"""Tells keyspace events, clients' caches and eviction what happens to keys.
 
-Handlers run unwrapped until one of these features is in use. `on_switch` tells the dispatcher when
-it must fetch its handlers again.
+The store reports expiry itself. Commands are reported by wrappers, which
+`_commands.notifications.observing` adds while one of these features is in use. `on_switch` tells
+the dispatcher when it must fetch its handlers again.
 """
 
 from collections.abc import Callable, Hashable, Sequence, Sized
-from functools import partial
 from typing import Any, Final, Protocol, cast
 
-from pyraft_fast._commands.notifications.channels import Channels
-from pyraft_fast._commands.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
-from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.syntax import NO_KEYS, ONE_KEY
-from pyraft_fast._native._memory import UsageHandler, Uses
+from pyraft_fast._base.event_classes import ALL_EVENTS, EXPIRED, GENERIC, HASH, MISS
+from pyraft_fast._native._memory import Uses
+from pyraft_fast._store.channels import Channels
 from pyraft_fast._store.interfaces import Key
 from pyraft_fast._store.words import Handler, Words
 
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
 
-type OnRead = Callable[[CommandSpec, Words], None]
+type OnRead = Callable[[Any, Words], None]  # gets the command's spec
 
 
 class ClientCaches(Protocol):
@@ -33,6 +31,42 @@ class ClientCaches(Protocol):
     def end(self, connection: Any) -> None: ...
     def forget(self) -> None: ...
     def run_script(self, function: Handler, node: Any, words: Words) -> object: ...
+
+
+class KeyspaceEvents:
+    """The notifications of one node."""
+
+    def __init__(self, channels: Channels) -> None:
+        self._channels = channels
+        self._wanted = ""  # the letters of the setting, each class by itself
+
+    def choose(self, letters: str) -> None:
+        """Set the enabled event classes, as letters of `notify-keyspace-events`."""
+        self._wanted = letters.replace("A", ALL_EVENTS)
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether events are enabled. They may have subscribers on other nodes."""
+        return bool(self._wanted)
+
+    @property
+    def has_subscribers(self) -> bool:
+        """Whether events are enabled and have subscribers."""
+        return bool(self._wanted) and self._channels.has_event_subscribers
+
+    @property
+    def reports_misses(self) -> bool:
+        """Whether a read of a missing key is an event."""
+        return MISS in self._wanted
+
+    def publish(self, database: int | str, kind: str, name: str, key: Key) -> None:
+        """Publish an event if its class is enabled."""
+        if kind not in self._wanted:
+            return
+        if "K" in self._wanted:
+            self._channels.publish(f"__keyspace@{database}__:{key}", name, key)
+        if "E" in self._wanted:
+            self._channels.publish(f"__keyevent@{database}__:{name}", str(key), key)
 
 
 class KeyObservers:
@@ -52,7 +86,7 @@ class KeyObservers:
         self.has_subscribers = False  # keyspace events have subscribers
         self.has_feed = False  # the program follows the changes of a machine
         self.evicted = 0  # keys evicted since this node started
-        self._uses: Uses | None = None  # access statistics for eviction
+        self.uses: Uses | None = None  # access statistics for eviction
         self.tracks_uses = False
         # While the script of a client that caches keys runs: hears of each of its reads.
         self.on_read: OnRead | None = None
@@ -88,7 +122,7 @@ class KeyObservers:
 
     def track_uses(self, uses: Uses | None) -> None:
         """Record key accesses in `uses`, or stop if it is None."""
-        self._uses = uses
+        self.uses = uses
         self.tracks_uses = uses is not None
         self.on_switch()
 
@@ -98,50 +132,22 @@ class KeyObservers:
 
     def forget_uses(self, key: Key, database: int | str) -> None:
         """Drop the access statistics of a key that was evicted."""
-        if self._uses is not None:
-            self._uses.forget(key, database)
+        if self.uses is not None:
+            self.uses.forget(key, database)
 
     def count_uses(self, key: Key, database: int | str) -> int | None:
         """A key's access frequency on Redis' scale, or None without an LFU policy."""
-        uses = self._uses
+        uses = self.uses
         return uses.worth(key, database) if uses is not None and uses.counts else None
 
     def idle_seconds(self, key: Key, database: int | str) -> int | None:
         """Seconds since a key was last used, or None without an LRU policy."""
-        uses = self._uses
+        uses = self.uses
         if uses is None or uses.counts:
             return None
         return int(
             (uses.now - max(uses.worth(key, database), uses.began)) / TICKS_PER_SECOND["lru"]
         )
-
-    def with_uses(self, spec: CommandSpec, function: Handler) -> Handler:
-        """Wrap a command so that eviction learns of the keys that it uses."""
-        if self._uses is None or not spec.is_use:
-            return function
-        is_known = spec.is_built_in or spec.keys != NO_KEYS
-        keys = spec.keys if is_known else ONE_KEY  # a guess for a program's commands
-        return UsageHandler(function, self._uses, None if keys == ONE_KEY else keys.of)
-
-    def observed(self, spec: CommandSpec, function: Handler) -> Handler:
-        """Wrap the handler of a logged write for all active observers."""
-        if spec.is_envelope:  # the command inside is observed instead
-            return function
-        function = self.with_uses(spec, self.with_events(spec, function))
-        if not self._is_tracked:
-            return function
-        function = self._noting(spec, function)
-        return partial(self.tracking.run_script, function) if spec.runs_script else function
-
-    def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
-        """Wrap a write for keyspace events only, as needed inside a script."""
-        return self.events.with_events(spec, function) if self.has_subscribers else function
-
-    def observed_read(self, spec: CommandSpec, function: Handler) -> Handler:
-        """Wrap the handler of a read for all active observers."""
-        if self.has_subscribers:
-            function = self.events.with_misses(spec, function)
-        return self.with_uses(spec, function)
 
     def expired(self, key: Key, database: int | str, value: object) -> None:
         """Report that a key has expired."""
@@ -154,7 +160,7 @@ class KeyObservers:
             return
         if self.has_subscribers:
             self.events.publish(database, EXPIRED, "expired", key)
-        if self._is_tracked and not self._is_noting:
+        if self.is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 
     def fields_expired(self, key: Key, database: int | str, fields: list[Hashable] | None) -> None:
@@ -165,17 +171,18 @@ class KeyObservers:
             self.events.publish(database, HASH, "hexpired", key)
             if fields is None:
                 self.events.publish(database, GENERIC, "del", key)
-        if self._is_tracked and not self._is_noting:
+        if self.is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 
     @property
-    def _is_tracked(self) -> bool:
+    def is_tracked(self) -> bool:
+        """Whether any client caches keys."""
         return self.tracking is not None and bool(self.tracking.clients)
 
-    def _noting(self, spec: CommandSpec, function: Handler) -> Handler:
-        changes_in_place = not (spec.is_built_in and spec.copies)
+    def noting(self, function: Handler, changes_in_place: bool) -> Handler:
+        """Wrap a write that stays in its database, so that caches hear of the keys it changes."""
 
-        def run_on_one_key(node: Any, words: Words) -> object:
+        def run(node: Any, words: Words) -> object:
             listeners = node.store.tracker.listeners
             listeners.see(changes_in_place)
             self._is_noting = True
@@ -184,6 +191,11 @@ class KeyObservers:
             finally:
                 self._is_noting = False
                 self.tracking.changed(listeners.take_seen())
+
+        return run
+
+    def noting_everywhere(self, function: Handler, changes_in_place: bool, swaps: bool) -> Handler:
+        """Like `noting`, in all databases. A write that `swaps` two of them changes every key."""
 
         def run(node: Any, words: Words) -> object:
             listeners = [store.tracker.listeners for store in node.store.databases.selectable()]
@@ -195,8 +207,7 @@ class KeyObservers:
             finally:
                 self._is_noting = False
                 seen = [each.take_seen() for each in listeners]
-                is_known = spec.keyspace != "swap" and None not in seen
+                is_known = not swaps and None not in seen
                 self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
 
-        stays_in_database = spec.is_built_in and spec.keys == ONE_KEY and spec.name != "move"
-        return run_on_one_key if stays_in_database else run
+        return run

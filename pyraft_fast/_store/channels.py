@@ -21,7 +21,7 @@ NAMED: Final = ""
 PATTERN: Final = "p"
 SHARDED: Final = "s"
 KINDS: Final = NAMED, PATTERN, SHARDED
-EVENTS: Final = "__key"  # prefix of keyspace notification channels; see `events`
+EVENTS: Final = "__key"  # prefix of keyspace notification channels; see `observers`
 
 
 class PubSubMessage:

@@ -33,8 +33,8 @@ import operator
 import traceback
 from typing import Any, Final
 
-from pyraft_fast._legacy.commands.stripping import Stripper
-from pyraft_fast._legacy.commands.undo import undo
+from pyraft_fast._legacy.store.stripping import Stripper
+from pyraft_fast._legacy.store.undo import undo
 from pyraft_fast._native._keyspace import (
     storable,
     storable_with_enums,

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from pyraft_fast._legacy.commands.undo import put_entries_back
+from pyraft_fast._legacy.store.undo import put_entries_back
 from pyraft_fast._store import rules
 from pyraft_fast._store.pruning import prune_value
 from pyraft_fast._store.store import Key, Store
