@@ -1,4 +1,4 @@
-"""pyraft-fast keeps a program's state on several machines. You write a class; Raft replicates it.
+"""pyraft-fast keeps a program's state on several hosts. You write a class; Raft replicates it.
 
     from pyraft_fast import Machine, Node, read, write
 

@@ -38,9 +38,9 @@ We depart from it in these, and each subpackage lists its own:
 - The sync modes `everysec` and `never` give up rule 1 for entries, though not for votes. They are
   faster, and a power failure may lose acknowledged writes (`log.writer`).
 - A snapshot does not replace all of the log before it. A tail stays, so that a follower that lags a
-  little needs no snapshot (`Driver._keep_from`).
+  little needs no snapshot (`snapshots`).
 - A node may ask for a snapshot although it has the log, because its program cannot run an entry or
-  its data differ from the others' (`snapshot_fetch`).
+  its data differ from the others' (`snapshots.fetch`).
 - A node also stores its election timeout, because a lease may still rest on it after a restart
   with other settings (`promise_file`).
 """

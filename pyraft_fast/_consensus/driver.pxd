@@ -30,13 +30,12 @@ cdef class Driver:
     cdef public LogWriter disk
     cdef public Publisher publisher
     cdef public ClusterClock clock
-    cdef public object system, snapshot, sender, receiver, snapshot_fetcher, log_export, readiness
-    cdef public object rollback_detector, disk_space, history
+    cdef public object system, snapshots, readiness, rollback_detector
     cdef public dict callers
     cdef public BatchIntake intake
     cdef public Transfers transfers
     cdef object _host, _me, _serving, _server, _loop, _turn_callback, _written_callback, _soft
-    cdef object _reported, _resender, _lasts, _distances, _durable, _silence
+    cdef object _reported, _resender, _lasts, _distances, _durable, _silence, _disk_space
     cdef tuple _followed
     cdef HardState _hard
     cdef Mailbox _mailbox

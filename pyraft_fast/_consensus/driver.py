@@ -26,6 +26,8 @@ a majority without it.
 A vote waits for the disk as the follower's reply does. If the power fails before that sync, no
 other node has seen the vote, so it does not matter whether the restarted node remembers it.
 
+Snapshots, and the files that they replace, are the business of `snapshots.keeper`.
+
 Use the driver only in the consensus process's loop, and call `wake` after giving `raft` an input.
 To stop, call `return_loan`, close the links, call `rest`, wait for `is_published`, and `close`.
 """
@@ -34,52 +36,34 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from typing import Final, NamedTuple
+from typing import Final
 
-from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._consensus.clock import ClusterClock
-from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._consensus.distance_watch import DistanceWatch
 from pyraft_fast._consensus.event_loop import poller_of
-from pyraft_fast._consensus.history_keeper import HistoryKeeper
 from pyraft_fast._consensus.lease_notice import LeaseNotice
-from pyraft_fast._consensus.log.wal import Wal
-from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, write_job
-from pyraft_fast._consensus.log_export import LogExport
+from pyraft_fast._consensus.log.writer import AfterJob, CallJob, write_job
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
 from pyraft_fast._consensus.membership.rollback_detector import RollbackDetector
-from pyraft_fast._consensus.parent import ParentPipe
-from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
+from pyraft_fast._consensus.parts import MemberParts
 from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.scheduler import Scheduler
 from pyraft_fast._consensus.serving_side import BatchIntake
-from pyraft_fast._consensus.snapshot_fetch import SnapshotFetcher
+from pyraft_fast._consensus.snapshots.keeper import SnapshotKeeper
 from pyraft_fast._consensus.ticker import TICK_MS, TickCounter
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_REMOVED,
     REMOVED_TEXT,
     Hello,
-    PeerHost,
     Refusal,
 )
 from pyraft_fast._consensus.transport.large_messages import Transfers
 from pyraft_fast._consensus.transport.notes import read_note, send_note
-from pyraft_fast._consensus.transport.peers import LinkTarget, PeerLinks
+from pyraft_fast._consensus.transport.peers import LinkTarget
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, encode_forward
 from pyraft_fast._consensus.transport.receiver import Caller
-from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.silence import SilenceWatch
-from pyraft_fast._consensus.transport.snapshots import (
-    SnapshotFile,
-    SnapshotOffer,
-    SnapshotReceiver,
-    SnapshotSender,
-)
-from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import KIND_COMMANDS
-from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._system import give_back_memory
 from pyraft_fast._native._wire import (
@@ -92,123 +76,81 @@ from pyraft_fast._native._wire import (
 )
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import APPEND_REPLY, MessageKind, merge_acks
-from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import PeerSettings, RaftWork, Role, SnapshotState, SoftState
-from pyraft_fast.errors import ProtocolError, StorageError, check
+from pyraft_fast.errors import check
 
 TICK_SECONDS: Final = TICK_MS / 1000
-SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # the pause after a failed transfer
 SLOW_TICKS: Final = 100  # the interval of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
 _MESSAGE: Final = FrameType.MESSAGE
 
 
-class DriverParts(NamedTuple):
-    """The components of a driver, including the recovered core and hard state."""
-
-    raft: Raft
-    hard: HardState
-    wal: Wal
-    disk: LogWriter
-    publisher: Publisher
-    links: PeerLinks
-    server: PeerServer
-    pool: ThreadPoolExecutor
-    snapshot: SnapshotFile | None
-    folder: str
-    mailbox: Mailbox
-    clock: ClusterClock
-    system: System
-    history: HistoryKeeper
-
-
 class Driver:
     """A running member: connects the core with the log writer, the links and the ring."""
 
-    def __init__(self, host: PeerHost, serving: ParentPipe, parts: DriverParts) -> None:
-        self._host = host
-        self._me = host.identity
-        self._serving = serving
+    def __init__(self, parts: MemberParts) -> None:
         self.raft = parts.raft
-        self.disk = parts.disk
-        self.publisher = parts.publisher
         self.clock = parts.clock
         self.system = parts.system
-        self.snapshot = parts.snapshot
-        self.history = parts.history
-        self._damaged = ""  # the snapshot's path, if it turned out to be damaged
-        self._wal = parts.wal
-        self._hard = parts.hard
-        self._links = parts.links
-        self._server = parts.server
+        self._host = parts.host
+        self._me = parts.host.identity
         self._loop = asyncio.get_running_loop()
         self._poller = poller_of(parts.system)
 
-        self.sender = SnapshotSender(
-            host,
-            parts.links.send,
-            parts.pool,
-            self._snapshot_ended,
-            self.snapshot_damaged,
-            parts.system.disk,
-        )
-        self.receiver = SnapshotReceiver(
-            host,
-            parts.links.send,
-            parts.pool,
-            parts.folder,
-            self._snapshot_received,
-            lambda: self.snapshot_fetcher.has,
-            parts.system.disk,
-        )
-
-        self.snapshot_fetcher = SnapshotFetcher(self)
-        self.log_export = LogExport(self.raft.log, self._loop.time)
-        # Who opened each peer's newest link, even if that link has closed.
-        self.callers: dict[str, Caller] = {}
-        self._silence = SilenceWatch(self._links, self.callers)
-        self.readiness = PeerReadiness(self.raft)
-        self._mailbox = parts.mailbox
-        self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
-
+        # The turn
         self._turn_due = False
         self._turn_callback = self._turn
+        self._waiters: list[asyncio.Future[None]] = []
+
+        # The disk
+        self.disk = parts.writer
+        self._wal = parts.wal
+        self._hard = self.raft.hard
+        self._writing: Queue[RaftWork] = Queue()  # one for each job that calls `_written`
         self._written_callback = self._written
-        self._followed: tuple[Membership, Membership] | None = None
+        self._durable: Sequence[Message] = ()  # messages whose writes are now on disk
+        self.snapshots = SnapshotKeeper(parts, self.wake)
+        self._disk_space = self.snapshots.disk_space
+        self.disk.attach_driver(on_full=self._disk_space.full, on_reported=self._send_durable)
+
+        # The serving process
+        self._serving = parts.serving
+        self._mailbox = parts.mailbox
+        self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
+        self.publisher = parts.publisher
+        self._notice = LeaseNotice(self.raft, self.publisher.ring)
+        self._resender = Resender(self.raft, parts.links, parts.serving, self._loop)
+        self._is_refused = False  # our own core has refused one of our batches
         self._soft: SoftState | None = None
         self._reported: tuple[str, int, str, str, bool] | None = None
         self._is_removal_unreported = False  # removed, but the last entries must be published first
-        self._resender = Resender(self.raft, self._links, serving, self._loop)
-        self._is_refused = False  # our own core has refused one of our batches
-        self._writing: Queue[RaftWork] = Queue()  # one for each job that calls `_written`
-        self._durable: Sequence[Message] = ()  # messages whose writes are now on disk
-        self._waiters: list[asyncio.Future[None]] = []
 
+        # The other nodes
+        self._links = parts.links
+        self._server = parts.server
+        self._followed: tuple[Membership, Membership] | None = None
+        # Who opened each peer's newest link, even if that link has closed.
+        self.callers: dict[str, Caller] = {}
+        self._silence = SilenceWatch(self._links, self.callers)
+        self._distances = DistanceWatch(self.raft, parts.host.log)
+        self.transfers = Transfers(self.raft, self._links)
+        self.readiness = PeerReadiness(self.raft)
+        self.rollback_detector = RollbackDetector(self.raft)
+
+        # Time and housekeeping
         self._ticks = TickCounter(TICK_SECONDS, self._poller.time())
         self._ticks_to_slow = SLOW_TICKS
         self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
         self._has_released = False  # freed memory could be returned to the system
-
-        self._notice = LeaseNotice(self.raft, self.publisher.ring)
         self._scheduler = Scheduler(self.raft.log, parts.system.set_batch)
-        self._distances = DistanceWatch(self.raft, host.log)
-        self.transfers = Transfers(self.raft, self._links)
-        self.rollback_detector = RollbackDetector(self.raft)
-        self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
-        self.disk.attach_driver(on_full=self.disk_space.full, on_reported=self._send_durable)
-
         self._timer = self._poller.timer(self._tick)
         self._timer.set(self._ticks.sleep(1))
+
         self._update_links()
-        self.disk_space.check()
+        self._disk_space.check()
         self.wake()
 
-    @property
-    def role(self) -> str:
-        """The node's role, as users see it."""
-        return Role.JOINING.value if self._soft is None else self._soft.role
-
-    # Events: each one goes into the core and schedules a turn
+    # The turn
 
     def wake(self) -> None:
         """Schedule a turn after all events that are ready now."""
@@ -216,80 +158,191 @@ class Driver:
             self._turn_due = True
             self._poller.call_soon(self._turn_callback)
 
-    def rest(self) -> None:
-        """Stop ticking, so that this node does not campaign after closing its links."""
-        self._timer.cancel()
-        self._ticks.sleep(1)  # otherwise an event would catch up on ticks, and set the timer again
-        self.wake()
+    def _turn(self) -> None:
+        """Give the core all that has arrived, and carry out its work in the order drawn above."""
+        # Collect the inputs. A leader's log write may end without waking us, so check whether it
+        # has. `_turn_due` is cleared only afterwards, or these inputs would schedule a second turn.
+        self.disk.listen()
+        self.intake.take()
+        request = self._mailbox.take_read()
+        if request:
+            self.read(request >> 1, request & 1 == 1)
+        self._turn_due = False
 
-    def return_loan(self) -> None:
-        """Return a loan before the links close, so that no write waits for it to end."""
-        self.raft.borrower.leave(self.raft)
-        if self.raft.send_now:
-            self._turn()
-
-    def close(self) -> None:
-        """Stop processing events."""
-        self._timer.cancel()
-        self._resender.close()
-        self.sender.stop_all()
-        self.receiver.close()
-        self._turn_due = True
-
-    def _tick(self) -> None:
-        self._pass_time(self._due())
-
-    def _rest_ticks(self) -> int:
-        return 1 if self._notice.is_wanted() else self.raft.rest_ticks()
-
-    def _due(self) -> int:
-        """Read the clocks, and return the number of ticks since the last call."""
+        # The clock is read after the inputs, so that the lease covers them.
         self.raft.steady_ms = self._poller.steady_ms()
-        return self._ticks.due(self._poller.time())
+        work = self.raft.take()
 
-    def _pass_time(self, count: int) -> None:
-        self.transfers.tick()
-        for _ in range(count):
-            self.raft.tick(self.clock.now())
-        if count:
-            self.wake()
+        # Serving must see that a lease has ended before any message that ends it is sent.
+        self._notice.show()
+        if work.send_now:
+            self._send(work.send_now)
+        if self._are_links_stale():
+            self._update_links()
 
-        self._ticks_to_slow -= max(count, 1)
-        if self._ticks_to_slow <= 0:
-            self._ticks_to_slow = SLOW_TICKS
-            self.sender.tick()
-            self._end_useless_transfers()
-            self._silence.check()
-            self.rollback_detector.record_progress()
-            self.readiness.expire(self._poller.time())
-            self.disk_space.check()
-            self._distances.check()
-            self._release_old()
+        for read in work.reads:
+            self.publisher.add_read(read.context, read.index, read.clock_ms)
+        for context in work.failed_reads:
+            self.publisher.add_failed_read(context)
+        if self.raft.borrower.is_holding(self.raft):
+            self.publisher.expect(work.commit)  # the loan is of no use until that is applied
+        self.publisher.pump(work.commit, self.raft.log)
 
-        self._notice.tick(count)
-        self._scheduler.tick(count)
-        self._timer.set(self._ticks.sleep(self._rest_ticks()))
+        if (
+            work.role_change is not None
+            or work.membership is not None
+            or self._is_removal_unreported
+        ):
+            self._report_role(work.role_change)
+        if self._is_refused and self.raft.accepts:
+            self._is_refused = False
+            self._serving.resend()
 
-    def _catch_up_ticks(self) -> None:
-        """Read the clock before an event, and deliver the ticks that the timer slept through."""
-        if not self._ticks.slept:
-            self.raft.steady_ms = self._poller.steady_ms()
+        # The disk comes after the links and the ring, because a small write may block this loop.
+        # Clients whose entries are already committed would otherwise wait for it too.
+        if work.needs_disk():
+            self._write(work)
+        for nid in work.wants_snapshot:
+            self.snapshots.send(nid)
+
+        if self._ticks.slept and self._rest_ticks() == 1:  # the next tick has something to do
+            self._tick()
+        self._wake_waiters()
+
+    def _send(self, outgoing: Sequence[Message]) -> None:
+        for message in outgoing:
+            if not self._links.send(message.to, encode_message(message)) and message.entries:
+                self.raft.unreachable(message.to)
+                self.wake()  # others may be needed instead
+
+    def pump(self) -> None:
+        """Publish committed entries, because there are new ones or the ring has room again."""
+        self._notice.show()
+        self.publisher.pump(self.raft.log.commit, self.raft.log)
+
+    def changed(self) -> asyncio.Future[None]:
+        """A future that completes after the next turn."""
+        waiter: asyncio.Future[None] = self._loop.create_future()
+        self._waiters.append(waiter)
+        return waiter
+
+    def _wake_waiters(self) -> None:
+        if self._waiters:
+            waiters = self._waiters
+            self._waiters = []
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
+
+    # The disk: a message waits there until the writes that it vouches for are synced
+
+    def _write(self, work: RaftWork) -> None:
+        """Queue the writes of `work`, and hold back its messages until they are on disk."""
+        if work.snapshot is not None:
+            self._reset(work.snapshot, work.state or self._hard)
+
+        entries = work.entries
+        waiting = work.send_after_sync
+        if work.state is not None:
+            self._hard = work.state
+
+        # There may be nothing to write, and still a reason to wait. If entry 8 arrives twice, the
+        # second reply vouches for the first write, which may not have ended yet.
+        if work.state is None:
+            if self.disk.is_idle():
+                self._send_synced(waiting)
+            elif waiting:
+                self._writing.append(work)
+                self.disk.submit(AfterJob(self._written_callback))
             return
-        count = self._due()
-        if count:  # this moves the timer, so a follower's never fires while heartbeats arrive
-            self._pass_time(count)
 
-    def _release_old(self) -> None:
-        """Evict entries that are a few seconds old. They can still be read from disk."""
-        log = self.raft.log
-        lasts = self._lasts
-        is_at_rest = log.last == lasts[-1]
-        lasts.append(log.last)
-        if log.release(min(lasts[0], self.publisher.published)):
-            self._has_released = True
-        if self._has_released and is_at_rest:
-            self._has_released = False
-            give_back_memory()
+        job = write_job(self._hard, [], 0, self._written_callback)
+        for entry in entries:
+            job.first_index = job.first_index or entry.index
+            job.records.append(entry.record)
+
+        # Only a leader with peers must not block: it has heartbeats and replies to handle.
+        job.may_wait = not self.raft.is_leader or not self.raft.peers
+        job.is_quiet = not waiting and self.raft.awaits_replies()
+        self._writing.append(work)
+        self.disk.submit(job)
+
+    def _written(self) -> None:
+        """Continue with the oldest `RaftWork`, which is on disk now."""
+        work = self._writing.popleft()
+        waiting = work.send_after_sync
+        self._durable = [*self._durable, *waiting] if self._durable else waiting
+
+        if work.entries:
+            entry = work.entries[-1]
+            self.raft.persisted(entry.index, entry.term)
+            if self.raft.log.commit > self.publisher.published:
+                self.pump()  # publish now, ahead of the rest of this turn's input
+            if self.raft.is_leader or self.raft.log.commit > work.commit:
+                self.wake()
+
+    def _send_durable(self) -> None:
+        """Send the messages that were waiting for the disk, merging acknowledgements."""
+        if self._durable:
+            durable = self._durable
+            self._durable = ()
+            self._send_synced(durable if len(durable) == 1 else merge_acks(durable))
+
+    def _send_synced(self, outgoing: Sequence[Message]) -> None:
+        """Send messages that vouch for the disk, unless they claim more than it has reported."""
+        stable = self.raft.log.stable
+        for message in outgoing:
+            is_ack = message.kind is APPEND_REPLY and message.term == self.raft.term
+            if is_ack and message.index > stable:
+                check(False, "an acknowledged entry is on disk", message.index, stable)
+        self._send(outgoing)
+
+    def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
+        """Have the log on disk start over, behind a snapshot that the core has installed."""
+        self.disk.submit(
+            CallJob(lambda: self._wal.reset(snapshot.index, snapshot.term, hard), lambda: None)
+        )
+
+    # Inputs: each one goes into the core and schedules a turn
+
+    def peer_frame(self, caller: Caller, frame: Frame) -> None:
+        """Handle a frame from another member. Raises ProtocolError."""
+        self._catch_up_ticks()
+        nid = caller.nid
+        caller.heard_at = self._poller.time()
+
+        if frame.type == _MESSAGE:
+            self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
+            self.wake()
+        elif frame.type == FrameType.NOTE:
+            self._note_arrived(nid, frame)
+        elif frame.type == FrameType.FORWARD:
+            self._forwarded(nid, decode_forward(frame))
+        elif frame.type == FrameType.FORWARD_REFUSED:
+            self._resender.later()
+        else:
+            self.snapshots.peer_frame(nid, frame)
+
+    def peer_part(self, caller: Caller) -> None:
+        """Part of a frame has arrived, which shows that its link and its sender are alive."""
+        caller.heard_at = self._poller.time()
+        self.transfers.on_partial(caller)
+
+    def _forwarded(self, nid: str, proposal: Proposal) -> None:
+        if proposal.time_ms:  # another node's clock must not move the log's
+            proposal.time_ms = min(proposal.time_ms, self.clock.now())
+        if self.raft.leader != self._me.nid or not self._propose(proposal):
+            self._links.send(nid, [encode_frame(FrameType.FORWARD_REFUSED, {})])
+
+    def _note_arrived(self, nid: str, frame: Frame) -> None:
+        head = read_note(frame)
+        if not self.readiness.received(nid, head.note, self._poller.time()):
+            self._serving.note(nid, head.note)
+        if head.awaited:
+            self.publisher.hasten(head.awaited)
+            # Of more than three voters, the sender has asked other followers too.
+            self.raft.hasten("" if len(self.raft.voting_peers) > 2 else nid, head.awaited)
+            self.wake()
 
     def propose(self, proposal: Proposal) -> None:
         """Propose a batch from our serving process, or forward it to the leader.
@@ -318,12 +371,6 @@ class Driver:
         self.wake()
         return took
 
-    def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Adjust the cluster clock as the serving process asks; see `clock`."""
-        self.clock.adjust(follows_wall, advance_ms)
-        if self.raft.is_leader:
-            self.raft.observe_time(self.clock.now())  # so that later reads see the new time
-
     def read(self, context: int, by_lease: bool) -> None:
         """Request a read index for the serving process."""
         self._catch_up_ticks()
@@ -331,18 +378,116 @@ class Driver:
         self._notice.asked(by_lease)
         self.wake()
 
-    def pump(self) -> None:
-        """Publish committed entries, because there are new ones or the ring has room again."""
-        self._notice.show()
-        self.publisher.pump(self.raft.log.commit, self.raft.log)
+    def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int:
+        """Call `Raft.propose_change` and schedule a turn."""
+        index = self.raft.propose_change(op, nid, addr, incarnation, self.clock.now())
+        self.wake()
+        return index
+
+    def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
+        """Adjust the cluster clock as the serving process asks; see `clock`."""
+        self.clock.adjust(follows_wall, advance_ms)
+        if self.raft.is_leader:
+            self.raft.observe_time(self.clock.now())  # so that later reads see the new time
+
+    # Time
+
+    def _tick(self) -> None:
+        self._pass_time(self._due())
+
+    def _catch_up_ticks(self) -> None:
+        """Read the clock before an event, and deliver the ticks that the timer slept through."""
+        if not self._ticks.slept:
+            self.raft.steady_ms = self._poller.steady_ms()
+            return
+        count = self._due()
+        if count:  # this moves the timer, so a follower's never fires while heartbeats arrive
+            self._pass_time(count)
+
+    def _due(self) -> int:
+        """Read the clocks, and return the number of ticks since the last call."""
+        self.raft.steady_ms = self._poller.steady_ms()
+        return self._ticks.due(self._poller.time())
+
+    def _pass_time(self, count: int) -> None:
+        self.transfers.tick()
+        for _ in range(count):
+            self.raft.tick(self.clock.now())
+        if count:
+            self.wake()
+
+        self._ticks_to_slow -= max(count, 1)
+        if self._ticks_to_slow <= 0:
+            self._ticks_to_slow = SLOW_TICKS
+            self._keep_house()
+
+        self._notice.tick(count)
+        self._scheduler.tick(count)
+        self._timer.set(self._ticks.sleep(self._rest_ticks()))
+
+    def _rest_ticks(self) -> int:
+        return 1 if self._notice.is_wanted() else self.raft.rest_ticks()
+
+    def _keep_house(self) -> None:
+        """Run the checks that are due once a second."""
+        self.snapshots.check_transfers()
+        self._silence.check()
+        self.rollback_detector.record_progress()
+        self.readiness.expire(self._poller.time())
+        self._disk_space.check()
+        self._distances.check()
+        self._release_old()
+
+    def _release_old(self) -> None:
+        """Evict entries that are a few seconds old. They can still be read from disk."""
+        log = self.raft.log
+        lasts = self._lasts
+        is_at_rest = log.last == lasts[-1]
+        lasts.append(log.last)
+        if log.release(min(lasts[0], self.publisher.published)):
+            self._has_released = True
+        if self._has_released and is_at_rest:
+            self._has_released = False
+            give_back_memory()
+
+    # The links
+
+    def _are_links_stale(self) -> bool:
+        followed = self._followed
+        return (
+            followed is None
+            or followed[0] is not self.raft.log.membership
+            or followed[1] is not self.raft.log.committed_membership()
+        )
+
+    def _update_links(self) -> None:
+        """Keep links to all members, and to callers that we do not know as members yet."""
+        me = self._me
+        membership = self.raft.membership
+        certain = self.raft.committed_membership
+        self._followed = (membership, certain)
+        members = (*certain.members, *membership.members)  # leaving nodes must still be notified
+        targets = {m.nid: LinkTarget(m.nid, m.addr, m.incarnation) for m in members}
+
+        for nid, caller in self._server.callers().items():
+            if caller.incarnation in certain.removed:
+                self._server.drop(nid)
+                continue
+            known = targets.get(nid)
+            is_same = known is not None and known.incarnation == caller.incarnation
+            if not is_same and caller.incarnation not in membership.removed:
+                # It joined or rejoined after the end of our log, and may even be the leader now.
+                targets[nid] = LinkTarget(nid, caller.addr, caller.incarnation)
+
+        targets.pop(me.nid, None)
+        self._links.follow(targets.values())
 
     def link_up(self, nid: str) -> None:
         """Resume everything that was waiting for the link to `nid`."""
         for note in self.readiness.own_notes.values():
             send_note(self._links, self.raft.membership, nid, note)
         self._silence.link_up(nid)
-        self.sender.link_up(nid)
-        self.receiver.link_up(nid)
+        self.snapshots.link_up(nid)
         self._report_role(None)
         if nid == self.raft.leader:
             self._serving.resend()
@@ -392,206 +537,31 @@ class Driver:
         self._links.greeted(caller.nid, caller.addr)
         self._silence.called_again(caller.nid)
 
-    def peer_part(self, caller: Caller) -> None:
-        """Part of a frame has arrived, which shows that its link and its sender are alive."""
-        caller.heard_at = self._poller.time()
-        self.transfers.on_partial(caller)
+    def address_of(self, nid: str) -> str:
+        """The address of `nid`, or "". A greeting is more recent than the membership."""
+        if nid == self._me.nid:
+            return self._me.addr
+        caller = self.callers.get(nid)
+        if caller is not None:
+            return caller.addr
+        member = self.raft.membership.get(nid)
+        return "" if member is None else member.addr
 
-    def _note_arrived(self, nid: str, frame: Frame) -> None:
-        head = read_note(frame)
-        if not self.readiness.received(nid, head.note, self._poller.time()):
-            self._serving.note(nid, head.note)
-        if head.awaited:
-            self.publisher.hasten(head.awaited)
-            # Of more than three voters, the sender has asked other followers too.
-            self.raft.hasten("" if len(self.raft.voting_peers) > 2 else nid, head.awaited)
-            self.wake()
+    def queued_bytes(self, nid: str) -> int:
+        """Bytes that wait on the link to `nid`."""
+        return self._links.queued_bytes(nid)
 
-    def peer_frame(self, caller: Caller, frame: Frame) -> None:
-        """Handle a frame from another member. Raises ProtocolError."""
-        self._catch_up_ticks()
-        nid = caller.nid
-        caller.heard_at = self._poller.time()
+    # Reports to the serving process
 
-        if frame.type == _MESSAGE:
-            self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
-            self.wake()
-        elif frame.type == FrameType.NOTE:
-            self._note_arrived(nid, frame)
-        elif frame.type == FrameType.FORWARD:
-            self._forwarded(nid, decode_forward(frame))
-        elif frame.type == FrameType.FORWARD_REFUSED:
-            self._resender.later()
-        elif frame.type == FrameType.SNAPSHOT_OFFER:
-            self.receiver.offered(nid, frame.header)
-        elif frame.type == FrameType.SNAPSHOT_ACK:
-            self.sender.acknowledged(nid, frame.header)
-        elif frame.type == FrameType.SNAPSHOT_CHUNK:
-            self.receiver.chunk(nid, frame)
-        elif frame.type == FrameType.SNAPSHOT_WANTED:
-            self.snapshot_fetcher.asked(nid, frame.header)
-        else:
-            raise ProtocolError(f"unexpected frame of type {frame.type}")
+    @property
+    def role(self) -> str:
+        """The node's role, as users see it."""
+        return Role.JOINING.value if self._soft is None else self._soft.role
 
-    def _forwarded(self, nid: str, proposal: Proposal) -> None:
-        if proposal.time_ms:  # another node's clock must not move the log's
-            proposal.time_ms = min(proposal.time_ms, self.clock.now())
-        if self.raft.leader != self._me.nid or not self._propose(proposal):
-            self._links.send(nid, [encode_frame(FrameType.FORWARD_REFUSED, {})])
-
-    # Effects
-
-    def _turn(self) -> None:
-        # Collect the inputs. A leader's log write may end without waking us, so check whether it
-        # has. `_turn_due` is cleared only afterwards, or these inputs would schedule a second turn.
-        self.disk.listen()
-        self.intake.take()
-        request = self._mailbox.take_read()
-        if request:
-            self.read(request >> 1, request & 1 == 1)
-        self._turn_due = False
-
-        # The clock is read after the inputs, so that the lease covers them.
-        self.raft.steady_ms = self._poller.steady_ms()
-        work = self.raft.take()
-
-        # Serving must see that a lease has ended before any message that ends it is sent.
-        self._notice.show()
-        if work.send_now:
-            self._send(work.send_now)
-        if self._are_links_stale():
-            self._update_links()
-
-        for read in work.reads:
-            self.publisher.add_read(read.context, read.index, read.clock_ms)
-        for context in work.failed_reads:
-            self.publisher.add_failed_read(context)
-        if self.raft.borrower.is_holding(self.raft):
-            self.publisher.expect(work.commit)  # the loan is of no use until that is applied
-        self.publisher.pump(work.commit, self.raft.log)
-
-        if (
-            work.role_change is not None
-            or work.membership is not None
-            or self._is_removal_unreported
-        ):
-            self._report_role(work.role_change)
-        if self._is_refused and self.raft.accepts:
-            self._is_refused = False
-            self._serving.resend()
-
-        # The disk comes after the links and the ring, because a small write may block this loop.
-        # Clients whose entries are already committed would otherwise wait for it too.
-        if work.needs_disk():
-            self._write(work)
-        for nid in work.wants_snapshot:
-            self._send_snapshot(nid)
-
-        if self._ticks.slept and self._rest_ticks() == 1:  # the next tick has something to do
-            self._tick()
-        self._wake_waiters()
-
-    def _send(self, outgoing: Sequence[Message]) -> None:
-        for message in outgoing:
-            if not self._links.send(message.to, encode_message(message)) and message.entries:
-                self.raft.unreachable(message.to)
-                self.wake()  # others may be needed instead
-
-    def _write(self, work: RaftWork) -> None:
-        """Queue the writes of `work`, and hold back its messages until they are on disk."""
-        if work.snapshot is not None:
-            self._reset(work.snapshot, work.state or self._hard)
-
-        entries = work.entries
-        waiting = work.send_after_sync
-        if work.state is not None:
-            self._hard = work.state
-
-        # There may be nothing to write, and still a reason to wait. If entry 8 arrives twice, the
-        # second reply vouches for the first write, which may not have ended yet.
-        if work.state is None:
-            if self.disk.is_idle():
-                self._send_synced(waiting)
-            elif waiting:
-                self._writing.append(work)
-                self.disk.submit(AfterJob(self._written_callback))
-            return
-
-        job = write_job(self._hard, [], 0, self._written_callback)
-        for entry in entries:
-            job.first_index = job.first_index or entry.index
-            job.records.append(entry.record)
-
-        # Only a leader with peers must not block: it has heartbeats and replies to handle.
-        job.may_wait = not self.raft.is_leader or not self.raft.peers
-        job.is_quiet = not waiting and self.raft.awaits_replies()
-        self._writing.append(work)
-        self.disk.submit(job)
-
-    def _written(self) -> None:
-        """Continue with the oldest Work, which is on disk now."""
-        work = self._writing.popleft()
-        waiting = work.send_after_sync
-        self._durable = [*self._durable, *waiting] if self._durable else waiting
-
-        if work.entries:
-            entry = work.entries[-1]
-            self.raft.persisted(entry.index, entry.term)
-            if self.raft.log.commit > self.publisher.published:
-                self.pump()  # publish now, ahead of the rest of this turn's input
-            if self.raft.is_leader or self.raft.log.commit > work.commit:
-                self.wake()
-
-    def _send_durable(self) -> None:
-        """Send the messages that were waiting for the disk, merging acknowledgements."""
-        if self._durable:
-            durable = self._durable
-            self._durable = ()
-            self._send_synced(durable if len(durable) == 1 else merge_acks(durable))
-
-    def _send_synced(self, outgoing: Sequence[Message]) -> None:
-        """Send messages that vouch for the disk, unless they claim more than it has reported."""
-        stable = self.raft.log.stable
-        for message in outgoing:
-            is_ack = message.kind is APPEND_REPLY and message.term == self.raft.term
-            if is_ack and message.index > stable:
-                check(False, "an acknowledged entry is on disk", message.index, stable)
-        self._send(outgoing)
-
-    def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
-        self.disk.submit(
-            CallJob(lambda: self._wal.reset(snapshot.index, snapshot.term, hard), lambda: None)
-        )
-
-    def _update_links(self) -> None:
-        """Keep links to all members, and to callers that we do not know as members yet."""
-        me = self._me
-        membership = self.raft.membership
-        certain = self.raft.committed_membership
-        self._followed = (membership, certain)
-        members = (*certain.members, *membership.members)  # leaving nodes must still be notified
-        targets = {m.nid: LinkTarget(m.nid, m.addr, m.incarnation) for m in members}
-
-        for nid, caller in self._server.callers().items():
-            if caller.incarnation in certain.removed:
-                self._server.drop(nid)
-                continue
-            known = targets.get(nid)
-            is_same = known is not None and known.incarnation == caller.incarnation
-            if not is_same and caller.incarnation not in membership.removed:
-                # It joined or rejoined after the end of our log, and may even be the leader now.
-                targets[nid] = LinkTarget(nid, caller.addr, caller.incarnation)
-
-        targets.pop(me.nid, None)
-        self._links.follow(targets.values())
-
-    def _are_links_stale(self) -> bool:
-        followed = self._followed
-        return (
-            followed is None
-            or followed[0] is not self.raft.log.membership
-            or followed[1] is not self.raft.log.committed_membership()
-        )
+    @property
+    def is_published(self) -> bool:
+        """Whether all committed entries are in the ring."""
+        return self.publisher.has_published(self.raft.log.commit)
 
     def _report_role(self, soft: SoftState | None) -> None:
         """Report our role to the serving process, and ask it to resend batches if necessary."""
@@ -624,20 +594,6 @@ class Driver:
             self._is_refused = False
             self._resender.now()
 
-    def address_of(self, nid: str) -> str:
-        """The address of `nid`, or "". A greeting is more recent than the membership."""
-        if nid == self._me.nid:
-            return self._me.addr
-        caller = self.callers.get(nid)
-        if caller is not None:
-            return caller.addr
-        member = self.raft.membership.get(nid)
-        return "" if member is None else member.addr
-
-    def queued_bytes(self, nid: str) -> int:
-        """Bytes that wait on the link to `nid`."""
-        return self._links.queued_bytes(nid)
-
     def _reaches(self, nid: str) -> bool:
         return nid == self._me.nid or self._links.is_up(nid)
 
@@ -652,181 +608,27 @@ class Driver:
         voters = self.raft.membership.voters
         return 2 * sum(self._reaches(voter.nid) for voter in voters) > len(voters)
 
-    # Snapshots
-
-    def snapshot_place(self) -> SnapshotPlace:
-        """The newest snapshot, for a serving process that needs compacted entries."""
-        snapshot = self.snapshot
-        if snapshot is None:
-            return SnapshotPlace("", 0, 0)
-        return SnapshotPlace(snapshot.path, snapshot.index, snapshot.term)
-
-    def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """Adopt the snapshot at `index` that the serving process has written."""
-        if self._is_better_snapshot(index, term):
-            membership = self.raft.log.membership_at(index).encode()
-            self.snapshot = SnapshotFile(path, index, term, self.raft.clock_ms, membership)
-            self._damaged = ""
-            self._host.log(logging.INFO, f"snapshot of index {index} taken: {path}")
-            self.snapshot_fetcher.serve()
-            self.disk_space.snapshot_taken(index)
-        self.drop_old_files()
-
-    def drop_old_files(self, purged: int = 0) -> None:
-        """Retire what the newest snapshot replaces: older ones, and all but a tail of the log.
-
-        The entries up to `purged` stay only for a reader that needs them now.
-        """
-        snapshot = self.snapshot
-        if snapshot is not None and snapshot.path != self._damaged:
-            self.raft.compact(self._keep_from(snapshot.index, purged) - 1)
-            self.disk.compact(self.raft.log.first)  # the core may not have heard of the commit
-            self._end_useless_transfers()
-        self._prune()
-
-    def _end_useless_transfers(self) -> None:
-        """A snapshot helps a member to catch up only if this leader can send the log behind it."""
-        for nid, index in self.sender.catching_up().items():
-            if not self.raft.is_leader or nid not in self.raft.progress:
-                self.sender.abort(nid, "this node is not its leader any more")
-            elif index + 1 < self.raft.log.first:
-                self.sender.abort(
-                    nid,
-                    "the log behind it grew too large to keep, so the transfer starts over. The "
-                    "link must be faster than the writes, and this node's disk needs room for them",
-                )
-
-    def _prune(self) -> None:
-        kept = self.disk_space.snapshots_kept
-        self.receiver.prune(
-            kept, self.history.files, self.publisher.named, self.snapshot_place().path
-        )
-
-    @property
-    def is_published(self) -> bool:
-        """Whether all committed entries are in the ring."""
-        publisher = self.publisher
-        return publisher.published >= self.raft.log.commit and not publisher.is_blocked
-
-    def _is_better_snapshot(self, index: int, term: int) -> bool:
-        """Whether a snapshot matches our log and is no older than ours.
-
-        One of the same index counts, or both would be kept: ours, and the newest by its name.
-        """
-        is_old = self.snapshot is not None and index < self.snapshot.index
-        return not is_old and self.raft.log.term(index) == term
-
-    def _keep_from(self, index: int, purged: int) -> int:
-        """The first entry to keep for peers that lag a little or are receiving a snapshot."""
-        wal = self._wal
-        disk_space = self.disk_space
-        lowest = max(
-            index + 1 - thresholds.tail_entries,
-            wal.begin_of_last(disk_space.tail_bytes, index),
-            purged + 1,
-        )
-
-        # Keep more for peers that are up, but not without limit, or one slow peer could fill the
-        # disk. A peer that falls behind `floor` needs a snapshot.
-        floor = wal.begin_of_last(disk_space.tail_bytes_max, index)
-        for nid, progress in self.raft.progress.items():
-            if self._links.is_up(nid):
-                lowest = min(lowest, progress.match + 1)
-        for sent in self.sender.indexes():
-            lowest = min(lowest, sent + 1)
-
-        stable = self.raft.log.stable + 1
-        return max(1, min(stable, max(self.log_export.keep_from(lowest), floor)))
-
-    def send_frame(self, nid: str, frame: bytes) -> None:
-        """Send a frame to a member, without any guarantee of delivery."""
-        self._links.send(nid, [frame])
-
     def log(self, level: int, text: str) -> None:
         """Log a message."""
         self._host.log(level, text)
 
-    def want_snapshot(self) -> None:
-        """Have the serving side write a snapshot."""
-        self._serving.want_snapshot()
+    # Stopping
 
-    def _send_snapshot(self, nid: str) -> None:
-        if self.snapshot is None or self.snapshot.path == self._damaged:
-            self._host.log(logging.WARNING, f"node {nid} needs a snapshot, and there is none yet")
-            self._serving.want_snapshot()
-            self._snapshot_ended(nid, False)
-            return
-        try:
-            self.sender.start(nid, self.snapshot, needs_log=True)
-        except StorageError as error:
-            self.snapshot_damaged(self.snapshot.path, error)
-            self._snapshot_ended(nid, False)
+    def return_loan(self) -> None:
+        """Return a loan before the links close, so that no write waits for it to end."""
+        self.raft.borrower.leave(self.raft)
+        if self.raft.send_now:
+            self._turn()
 
-    def _snapshot_ended(self, nid: str, ok: bool) -> None:
-        """Report the outcome to the core. Failures are delayed, because it retries at once."""
-        if ok:
-            self._snapshot_over(nid, ok)
-        else:
-            self._loop.call_later(SNAPSHOT_AGAIN_SECONDS, self._snapshot_over, nid, ok)
-
-    @property
-    def lacks_snapshot(self) -> bool:
-        """Whether the newest snapshot is damaged or gone."""
-        return self.snapshot is not None and self.snapshot.path == self._damaged
-
-    def snapshot_damaged(self, path: str, error: BaseException) -> None:
-        """Stop relying on a snapshot. Only the newest one matters."""
-        if self.snapshot is not None and self.snapshot.path == path != self._damaged:
-            self._host.log(logging.ERROR, f"{error}; a new one will be written")
-            self._damaged = path
-
-    def _snapshot_over(self, nid: str, ok: bool) -> None:
-        self.raft.snapshot_sent(nid, ok)
+    def rest(self) -> None:
+        """Stop ticking, so that this node does not campaign after closing its links."""
+        self._timer.cancel()
+        self._ticks.sleep(1)  # otherwise an event would catch up on ticks, and set the timer again
         self.wake()
 
-    def _snapshot_received(self, nid: str, offer: SnapshotOffer, path: str) -> None:
-        known = 0 if self.snapshot is None else self.snapshot.index
-        if offer.index > self.raft.log.commit:
-            self._host.log(logging.INFO, f"snapshot of index {offer.index} received from {nid}")
-            self.raft.step(_arrived(offer, nid, self._me.nid))
-            self.wake()
-        if known < offer.index <= self.raft.log.commit:  # a leader installs no snapshot
-            self.snapshot = SnapshotFile.of(path, offer)
-            self.snapshot_fetcher.arrived()
-        self._prune()
-
-    # Changes of the membership
-
-    def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int:
-        """Call `Raft.propose_change` and schedule a turn."""
-        index = self.raft.propose_change(op, nid, addr, incarnation, self.clock.now())
-        self.wake()
-        return index
-
-    def changed(self) -> asyncio.Future[None]:
-        """A future that completes after the next turn."""
-        waiter: asyncio.Future[None] = self._loop.create_future()
-        self._waiters.append(waiter)
-        return waiter
-
-    def _wake_waiters(self) -> None:
-        if self._waiters:
-            waiters = self._waiters
-            self._waiters = []
-            for waiter in waiters:
-                if not waiter.done():
-                    waiter.set_result(None)
-
-
-def _arrived(offer: SnapshotOffer, nid: str, to_nid: str) -> Message:
-    """The message that tells the core that a received snapshot is on disk."""
-    return Message(
-        MessageKind.SNAPSHOT,
-        nid,
-        to_nid,
-        0,
-        index=offer.index,
-        log_term=offer.term,
-        clock_ms=offer.time_ms,
-        membership=Membership.decode(offer.membership),
-    )
+    def close(self) -> None:
+        """Stop processing events."""
+        self._timer.cancel()
+        self._resender.close()
+        self.snapshots.close()
+        self._turn_due = True

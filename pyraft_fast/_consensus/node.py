@@ -33,9 +33,8 @@ from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import CallWatch
 from pyraft_fast._consensus.clock import ClusterClock
-from pyraft_fast._consensus.driver import Driver, DriverParts
+from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.event_loop import poller_of
-from pyraft_fast._consensus.history_keeper import HistoryKeeper, history_files
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
 from pyraft_fast._consensus.log.renaming import rename_log
@@ -52,9 +51,12 @@ from pyraft_fast._consensus.membership.other_hosts import refuse_other_hosts
 from pyraft_fast._consensus.membership.relocation import Relocation
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
+from pyraft_fast._consensus.parts import MemberParts
 from pyraft_fast._consensus.promise_file import PromiseFile
-from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, SnapshotPlace
-from pyraft_fast._consensus.purge import FilePurge
+from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher
+from pyraft_fast._consensus.snapshots.history_keeper import HistoryKeeper, history_files
+from pyraft_fast._consensus.snapshots.newest import NewestSnapshot
+from pyraft_fast._consensus.snapshots.purge import FilePurge
 from pyraft_fast._consensus.status import status_of
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._consensus.tasks import spawn
@@ -128,7 +130,8 @@ class ConsensusNode:
         self._poller = poller_of(system)
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
         later = None if settings.commit_at_once else self._wake_later
-        self._publisher = Publisher(ring, wake_serving, later, self._snapshot_place)
+        self._newest_snapshot = NewestSnapshot(self.log)
+        self._publisher = Publisher(ring, wake_serving, later, lambda: self._newest_snapshot.place)
         self._lazy_timer = self._poller.timer(self._publisher.wake_late)
         self._applied: int | None = None
 
@@ -158,9 +161,6 @@ class ConsensusNode:
 
     def _wake_later(self) -> None:
         self._lazy_timer.set(self._poller.time() + LAZY_SECONDS)
-
-    def _snapshot_place(self) -> SnapshotPlace:
-        return SnapshotPlace("", 0, 0) if self._driver is None else self._driver.snapshot_place()
 
     # Start
 
@@ -213,12 +213,16 @@ class ConsensusNode:
         if settings.lacks_secret:
             others = (one.addr for one in raft.membership.members if one.nid != settings.nid)
             await refuse_other_hosts(filter(self._relocation.allows, others))
-        driver = self._run(recovered, raft)
+
+        for note in recovered.warnings:
+            self.log(logging.WARNING, note)
+        parts = self._make_parts(recovered, raft)
+        driver = self._run(recovered, parts)
         driver.raft.skip_terms(rollback_detector.term_skip(driver.raft, start))
         control = self._control = Control(driver, self, self._relocation.met)
 
         self._spawn(promises.lower())
-        self._watch = FileWatch(driver, recovered.wal, settings.folder, settings.nid, self._lock)
+        self._watch = FileWatch(driver, parts, self._lock)
         self._spawn(self._watch.run())
         self._spawn(rename_log(self._renaming_due, driver, recovered.wal, settings, self._pool))
         self._spawn(self._former_cluster.watch(self.identity.cluster, lambda: raft.membership))
@@ -314,36 +318,39 @@ class ConsensusNode:
         if lost:
             self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
 
-    def _run(self, recovered: recovery.RecoveredState, raft: Raft) -> Driver:
+    def _make_parts(self, recovered: recovery.RecoveredState, raft: Raft) -> MemberParts:
+        settings, system, wal = self._settings, self._system, recovered.wal
+        warn = partial(self.log, logging.WARNING)
+        cluster = recovered.identity.cluster
+        return MemberParts(
+            wal=wal,
+            writer=LogWriter(wal, settings.fsync, self.crash, warn, system),
+            raft=raft,
+            clock=ClusterClock(raft, settings.folder, settings.nid, cluster, system),
+            system=system,
+            serving=self._parent,
+            mailbox=self._mailbox,
+            publisher=self._publisher,
+            host=self,
+            links=self.links,
+            server=self.server,
+            folder=settings.folder,
+            newest_snapshot=self._newest_snapshot,
+            history=HistoryKeeper(settings, system, wal, self._pool, self.log),
+            pool=self._pool,
+        )
+
+    def _run(self, recovered: recovery.RecoveredState, parts: MemberParts) -> Driver:
         """Become a running member, now that the files have been read."""
-        settings = self._settings
-        for note in recovered.warnings:
-            self.log(logging.WARNING, note)
+        settings, raft = self._settings, parts.raft
         self._recovered = recovered
         identity = recovered.identity
         self.identity = Identity(
             identity.cluster, settings.nid, settings.addr, identity.incarnation
         )
-
-        warn = partial(self.log, logging.WARNING)
-        disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
         raft.waiters_changed(self._publisher.has_waiters)
-        parts = DriverParts(
-            raft,
-            raft.hard,
-            recovered.wal,
-            disk,
-            self._publisher,
-            self.links,
-            self.server,
-            self._pool,
-            recovered.snapshot,
-            settings.folder,
-            self._mailbox,
-            ClusterClock(raft, settings.folder, settings.nid, identity.cluster, self._system),
-            self._system,
-            HistoryKeeper(settings, self._system, recovered.wal, self._pool, self.log),
-        )
+        if recovered.snapshot is not None:
+            self._newest_snapshot.replace(recovered.snapshot)
 
         if not self._has_reported_joining:
             self._report_ready(
@@ -351,8 +358,8 @@ class ConsensusNode:
             )
         self._joiner = None
 
-        driver = Driver(self, self._parent, parts)
-        self._purge = FilePurge(driver, recovered.wal, settings, self._pool)
+        driver = Driver(parts)
+        self._purge = FilePurge(parts, driver.snapshots)
         self._drive(driver)
         self.log(
             logging.INFO,
@@ -424,9 +431,9 @@ class ConsensusNode:
             case pipe.Note(nid, note, awaited):
                 self._send_note(driver, nid, note, awaited)
             case pipe.SnapshotTaken(path, index, term):
-                driver.snapshot_taken(path, index, term)
+                driver.snapshots.taken(path, index, term)
             case pipe.Fetch(index, nid):
-                driver.snapshot_fetcher.want(index, nid)
+                driver.snapshots.fetcher.want(index, nid)
             case pipe.ClockUpdate(follows_wall, advance_ms):
                 driver.set_clock(follows_wall, advance_ms)
             case pipe.EntriesRequest(request_id, index):
@@ -448,7 +455,7 @@ class ConsensusNode:
     def _export(self, driver: Driver, index: int) -> object:
         """Damage stops the node. If its log was truncated, it must first save its data."""
         try:
-            return driver.log_export.read(self.identity.cluster, index)
+            return driver.snapshots.log_export.read(self.identity.cluster, index)
         except DamagedFile as error:
             if self._watch is None:
                 raise

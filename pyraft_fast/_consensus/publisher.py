@@ -94,6 +94,10 @@ class Publisher:
         """True while the ring is full."""
         return self._blocked is not None
 
+    def has_published(self, index: int) -> bool:
+        """Whether the ring has taken everything up to entry `index`."""
+        return self.published >= index and not self.is_blocked
+
     def begin(self, applied: int, incarnation: int) -> None:
         """Start publishing after `applied` to the serving process, whose batches have this
         `incarnation`.

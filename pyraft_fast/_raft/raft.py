@@ -222,7 +222,7 @@ class Raft(RaftState):
         return membership_change.propose(self, op, nid, addr, incarnation)
 
     def read(self, context: int, by_lease: bool = False) -> None:
-        """Request a read index. `context` comes back in Work.reads or Work.failed_reads.
+        """Request a read index. `context` comes back in `RaftWork.reads` or `failed_reads`.
 
         With `by_lease`, a leader that holds a lease does not ask a majority first. That is equally
         safe while clock drift stays within bounds; see `leases`. A follower also begins to ask for
@@ -253,7 +253,7 @@ class Raft(RaftState):
             settings.priority = priority
 
     def persisted(self, index: int, term: int) -> None:
-        """Report that the Work ending at (index, term) and all earlier ones are on disk."""
+        """Report that the `RaftWork` ending at (index, term) and all earlier ones are on disk."""
         if not self.log.persisted(index, term):
             return
         if self.is_leader:
@@ -266,7 +266,7 @@ class Raft(RaftState):
         self.log.compact(min(index, self.log.commit, self.log.stable))
 
     def snapshot_sent(self, nid: str, ok: bool) -> None:
-        """Report whether the snapshot requested by Work.wants_snapshot has reached `nid`."""
+        """Report whether the snapshot requested by `RaftWork.wants_snapshot` has reached `nid`."""
         peer = self.progress.get(nid)
         if peer is not None and peer.state == SNAPSHOT:
             replication.end_snapshot(self, peer, ok)

@@ -254,8 +254,8 @@ REPLICATION: Final[list[Bug]] = [
             "False",
         ),
         (
-            "_consensus.driver:Driver._snapshot_received",
-            "offer.index <= self.raft.log.commit",
+            "_consensus.snapshots.keeper:SnapshotKeeper._received",
+            "offer.index <= self._raft.log.commit",
             "False",
         ),
     ),

@@ -6,6 +6,7 @@ from tests.sim.bug import Bug, bug
 
 _WAL: Final = "_consensus.log.wal:Wal."
 _WRITER: Final = "_consensus.log.writer:LogWriter."
+_KEEPER: Final = "_consensus.snapshots.keeper:SnapshotKeeper."
 _SNAPSHOT: Final = "_storage.snapshot:"
 _GROUPS: Final = "_storage.write_groups:"
 
@@ -132,9 +133,9 @@ SNAPSHOTS: Final[list[Bug]] = [
         "log-cut-past-snapshot",
         "entries go that no snapshot holds",
         (
-            "_consensus.driver:Driver.drop_old_files",
+            f"{_KEEPER}drop_old_files",
             "self._keep_from(snapshot.index, purged) - 1",
-            "self.raft.log.stable",
+            "self._raft.log.stable",
         ),
         seeds=300,
     ),
@@ -148,7 +149,7 @@ SNAPSHOTS: Final[list[Bug]] = [
         "snapshot-without-membership",
         "a snapshot is sent without who belongs to the cluster",
         (
-            "_consensus.driver:Driver.snapshot_taken",
+            f"{_KEEPER}taken",
             "membership_at(index)",
             "membership_at(index)._replace(members=())",
         ),
@@ -157,7 +158,7 @@ SNAPSHOTS: Final[list[Bug]] = [
     bug(
         "snapshot-with-older-membership",
         "a snapshot carries the membership with which the log begins",
-        ("_consensus.driver:Driver.snapshot_taken", "membership_at(index)", "configs[0][1]"),
+        (f"{_KEEPER}taken", "membership_at(index)", "configs[0][1]"),
         seeds=300,
     ),
 ]

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 from unittest import mock
 
 from pyraft_fast._base.limits import PEER_QUEUE_BYTES_MAX
-from pyraft_fast._consensus import disk_space
-from pyraft_fast._consensus.disk_space import TAIL_BYTES_MAX
+from pyraft_fast._consensus.snapshots import disk_space
+from pyraft_fast._consensus.snapshots.disk_space import TAIL_BYTES_MAX
 from pyraft_fast._consensus.transport import sender
 from pyraft_fast._consensus.transport.silence import SILENT_SECONDS
 from tests.sim import patches

@@ -78,9 +78,10 @@ class Histories:
 
     def _check_reach(self, machine: Machine) -> None:
         """A restore must get from the oldest state that the node names to its newest snapshot."""
-        driver = machine.child.main._node._driver
+        snapshots = machine.child.main._node._driver.snapshots
         # Trim now, so that the plan describes the very files that we copy.
-        keeper, now_seconds = driver.history, machine.clock.wall_ns(machine.world.now) // 10**9
+        keeper = snapshots._history
+        now_seconds = machine.clock.wall_ns(machine.world.now) // 10**9
         plan = keeper._trim(now_seconds, self.duration_seconds, 1 << 40)
         if plan.reach is None or not plan.kept:
             return
@@ -90,7 +91,7 @@ class Histories:
                 with open(os.path.join(folder, os.path.basename(path)), "wb") as file:
                     file.write(data)
             history = open_history(folder, machine.nid)
-            first, last = plan.reach.last + 1, driver.snapshot.index
+            first, last = plan.reach.last + 1, snapshots._newest.place.index
             found = {header(record).index: record for record in history.entries(first - 1)}
             committed = self.simulation.checks.rules.committed
             wrong = [at for at in found if at <= last and found[at] != committed[at].record]

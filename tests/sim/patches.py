@@ -12,9 +12,10 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._consensus import disk_space, node
+from pyraft_fast._consensus import node
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.membership.former_cluster import FormerCluster
+from pyraft_fast._consensus.snapshots import disk_space
 from pyraft_fast._consensus.transport import sender, snapshots
 from pyraft_fast._ipc import pipe
 from pyraft_fast._native import _wire

@@ -6,7 +6,7 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._base.limits import WINDOW_BYTES_MIN
-from pyraft_fast._consensus.disk_space import TAIL_BYTES_MAX
+from pyraft_fast._consensus.snapshots.disk_space import TAIL_BYTES_MAX
 from pyraft_fast._native._entry import HEADER_SIZE
 from tests.sim import features
 

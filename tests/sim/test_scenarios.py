@@ -81,8 +81,8 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
         assert node.raft.log.commit < node.service.replica.log.applier.index
         node.serving.soon(node.service.replica.log.saving.want, Future(("checkpoint",)), None)
         driver = node.child.main._node._driver
-        scene.until(lambda: driver.snapshot is not None and driver.disk.is_idle())
-        assert driver.snapshot.index > node.raft.log.commit
+        scene.until(lambda: driver.snapshots._newest.file and driver.disk.is_idle())
+        assert driver.snapshots._newest.file.index > node.raft.log.commit
         scene.simulation.world.current = node.child.process  # the process that owns the disk
         first = node.raft.log.first
         assert node.raft.log.read(first, first + 1, 1)

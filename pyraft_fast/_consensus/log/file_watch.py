@@ -1,7 +1,7 @@
 """Checks once a second that the node's files are still in its folder.
 
 Writing to a deleted file succeeds, so nothing else would notice before the next start. Stopping is
-the last resort: a cleanup job may run on all machines at once, and then the running nodes hold the
+the last resort: a cleanup job may run on all hosts at once, and then the running nodes hold the
 only copies of the data.
 
     what is gone or replaced     what the node does
@@ -18,8 +18,8 @@ import logging
 from typing import Final, NamedTuple
 
 from pyraft_fast._consensus.driver import Driver
-from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import CallJob
+from pyraft_fast._consensus.parts import MemberParts
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast._storage.manifest import record_synced, write_manifest
@@ -45,14 +45,14 @@ class Findings(NamedTuple):
 class FileWatch:
     """Watches the files of a running member. `lock` is None if the caller holds none."""
 
-    def __init__(
-        self, driver: Driver, wal: Wal, folder: str, nid: str, lock: HeldLock | None
-    ) -> None:
+    def __init__(self, driver: Driver, parts: MemberParts, lock: HeldLock | None) -> None:
         self._driver = driver
-        self._disk = driver.system.disk
-        self._wal = wal
-        self._folder = folder
-        self._manifest = NodeFile.MANIFEST.path(folder, nid)
+        self._serving = parts.serving
+        self._disk = parts.system.disk
+        self._wal = parts.wal
+        self._newest = parts.newest_snapshot
+        self._folder = parts.folder
+        self._manifest = NodeFile.MANIFEST.path(parts.folder, parts.host.identity.nid)
         self._lock = lock
         self._checking = asyncio.Lock()
         self._recorded = 0  # the segment that the manifest names
@@ -68,7 +68,7 @@ class FileWatch:
     async def check(self) -> None:
         """Look for missing files, and replace them. Raises StartError if the node has to stop."""
         async with self._checking:
-            path = self._driver.snapshot_place().path
+            path = self._newest.place.path
             loop = asyncio.get_running_loop()
             try:
                 found = await loop.run_in_executor(None, self._check, path)
@@ -78,7 +78,7 @@ class FileWatch:
             except OSError:  # a segment was closed meanwhile, or the log writer will fail too
                 return
 
-            if path and path == self._driver.snapshot_place().path:
+            if path and path == self._newest.place.path:
                 self._check_snapshot(path, found.snapshot_bytes)
             if not found.is_log_in_place:
                 await self._rewrite_log()
@@ -120,9 +120,9 @@ class FileWatch:
         if size_bytes <= 0 or size_bytes != self._snapshot[1]:
             self._snapshot = ("", 0)  # its successor may get the same name
             reason = f"another program has removed or changed {path}"
-            self._driver.snapshot_damaged(path, StorageError(reason))
-        if self._driver.lacks_snapshot:
-            self._driver.want_snapshot()
+            self._newest.damage_found(path, StorageError(reason))
+        if self._newest.is_damaged:
+            self._serving.want_snapshot()
 
     async def _rewrite_log(self) -> None:
         outcome: list[list[str] | StorageError] = []
@@ -159,10 +159,10 @@ class FileWatch:
         needed = driver.raft.log.commit
         saved = "its data could not be saved"
         for _ in range(SAVE_SECONDS_MAX):
-            if driver.snapshot_place().index >= needed and not driver.lacks_snapshot:
-                saved = f"its data are saved in {driver.snapshot_place().path}"
+            if self._newest.place.index >= needed and not self._newest.is_damaged:
+                saved = f"its data are saved in {self._newest.place.path}"
                 break
-            driver.want_snapshot()
+            self._serving.want_snapshot()
             await asyncio.sleep(CHECK_SECONDS)
 
         return (

@@ -3,7 +3,7 @@
 The node applies the log up to an index that the tool names, waits until the log has removed what
 has expired, and forgets the stored answers that no caller can ask for any more. Consensus then
 *cuts* the log, a snapshot covers everything before the cut, and consensus deletes all older files
-(`_consensus.purge`). `remains` lists what else that snapshot may hold.
+(`_consensus.snapshots.purge`). `remains` lists what else that snapshot may hold.
 
 Nothing of this is logged, because nodes never compare their stored answers. A purge that is
 interrupted leaves a valid folder, and can simply be started again.

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyraft_fast._consensus.disk_space import IDLE_SECONDS
+from pyraft_fast._consensus.snapshots.disk_space import IDLE_SECONDS
 from pyraft_fast._storage.history import ENDING
 from tests.sim.cluster import SEGMENT_BYTES, Client, Cluster, Node
 from tests.support.spies import spy

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from pyraft_fast import Machine, write
-from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._consensus.snapshots.disk_space import DiskSpace
 from pyraft_fast._raft import placement
 from pyraft_fast._server.memory import limit as memory_limit
 from tests.sim.bugs import named

@@ -7,7 +7,7 @@ import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
-from pyraft_fast._consensus import disk_space
+from pyraft_fast._consensus.snapshots import disk_space
 from pyraft_fast._consensus.transport import snapshots
 from pyraft_fast._consensus.transport.silence import SILENT_SECONDS
 from pyraft_fast._server.bounds import bounds

@@ -7,9 +7,11 @@ from types import SimpleNamespace
 from typing import cast
 from unittest.mock import MagicMock
 
-from pyraft_fast._consensus import disk_space
-from pyraft_fast._consensus.driver import Driver, DriverParts
+from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.writer import WriteJob, write_job
+from pyraft_fast._consensus.parts import MemberParts
+from pyraft_fast._consensus.snapshots import disk_space
+from pyraft_fast._consensus.snapshots.newest import NewestSnapshot
 from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._consensus.transport.proposals import new_proposal
 from pyraft_fast._ipc.system import OS
@@ -52,17 +54,22 @@ class LoneDriver:
             compact=lambda keep_from: None,
             attach_driver=lambda **hooks: vars(self.disk).update(hooks),
         )
-        serving = SimpleNamespace(role=self._role, resend=self._resend)
+        self.serving = SimpleNamespace(
+            role=self._role, resend=self._resend, want_snapshot=MagicMock()
+        )
         host = MagicMock()
         host.identity = Identity(7, "1", "host1:1", 1)
         server = MagicMock()
         server.callers.return_value = {}
         raft = raft_of(membership=membership or members(voters), config=config)
         self.publisher = MagicMock(published=0, named="")
+        self.publisher.has_published = self._has_published
+        self.newest = NewestSnapshot(host.log)
         parts = SimpleNamespace(
             clock=SimpleNamespace(now=now_ms),
             raft=raft,
-            hard=raft.hard,
+            host=host,
+            serving=self.serving,
             wal=SimpleNamespace(
                 begin_of_last=lambda bytes_max, index: index - self.fits[bytes_max],
                 size_bytes=0,
@@ -70,18 +77,21 @@ class LoneDriver:
                 bytes_from=lambda index: 0,
                 leave=lambda *_: None,
             ),
-            disk=self.disk,
+            writer=self.disk,
             publisher=self.publisher,
             links=self.links,
             server=server,
             pool=None,
-            snapshot=None,
+            newest_snapshot=self.newest,
             folder=str(folder),
             mailbox=self.mailbox,
             system=OS,
             history=MagicMock(files=None),
         )
-        self.driver = Driver(host, serving, cast(DriverParts, parts))
+        self.driver = Driver(cast(MemberParts, parts))
+
+    def _has_published(self, index: int) -> bool:
+        return self.publisher.published >= index and not self.publisher.is_blocked
 
     def _submit(self, job: object) -> None:
         if isinstance(job, WriteJob):

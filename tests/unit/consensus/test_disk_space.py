@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._consensus import disk_space
-from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._consensus.publisher import SnapshotPlace
+from pyraft_fast._consensus.snapshots import disk_space
+from pyraft_fast._consensus.snapshots.disk_space import DiskSpace
 from pyraft_fast._storage.disk import Stat
 from pyraft_fast.errors import StorageError, TryAgain
 from tests.sim.loop import JOB_SECONDS, HandLoop
@@ -20,7 +21,7 @@ FULL = StorageError("cannot make a file", errno.ENOSPC)
 
 
 class DiskModel:
-    """A disk, a log and a driver, reduced to numbers: the MiB free, in the log and in snapshots."""
+    """A disk, a log and a member, reduced to numbers: the MiB free, in the log and in snapshots."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, free: int, log: int, newest: int) -> None:
         self.free, self.log, self.newest, self.written = free, log, newest, 0
@@ -35,18 +36,23 @@ class DiskModel:
         wal: Any = SimpleNamespace(bytes_from=lambda index: self.log * MIB, leave=self._leave)
         self.wal = wal
         wal.size_bytes, wal.last = log * MIB, self.last
-        driver: Any = SimpleNamespace(
-            snapshot=SimpleNamespace(path="newest", index=50) if newest else None,
-            drop_old_files=self._drop,
-            want_snapshot=self._ask,
-            is_published=True,
-            wake=lambda: 0,
-            log=lambda level, text: self.lines.append(text),
-            raft=self,
+        raft = SimpleNamespace(transfer=self.transfer, log=SimpleNamespace(commit=self.last))
+        place = SnapshotPlace("newest", 50, 1) if newest else SnapshotPlace("", 0, 0)
+        parts: Any = SimpleNamespace(
+            raft=raft,
+            system=SimpleNamespace(disk=self),
+            serving=SimpleNamespace(want_snapshot=self._ask),
+            publisher=SimpleNamespace(has_published=lambda index: True),
+            host=SimpleNamespace(
+                identity=SimpleNamespace(nid="1"), log=lambda level, text: self.lines.append(text)
+            ),
+            folder=FOLDER,
+            wal=wal,
+            newest_snapshot=SimpleNamespace(place=place),
             history=SimpleNamespace(trim=lambda room_bytes: self.rooms.append(room_bytes // MIB)),
-            receiver=SimpleNamespace(lacks_room=False),
         )
-        self.keeper = DiskSpace(driver, wal, FOLDER, "1", self)
+        receiver: Any = SimpleNamespace(lacks_room=False)
+        self.keeper = DiskSpace(parts, receiver, self._drop, wake=lambda: None)
 
     def _leave(self, space_bytes: int, index: int = 0) -> None:
         self.left = (space_bytes // MIB, index)

@@ -8,9 +8,9 @@ from unittest.mock import MagicMock
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.resend import WAIT_SECONDS
+from pyraft_fast._consensus.snapshots import disk_space
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import REFUSED_REMOVED, Refusal
 from pyraft_fast._consensus.transport.receiver import Caller
@@ -281,7 +281,7 @@ def test_behind_a_snapshot_a_tail_of_the_log_is_kept_and_more_for_live_peers(
         await until(lambda: raft.log.commit == raft.log.last)
         index = raft.log.commit
         accept(raft, "2", index - lag)
-        bench.driver.snapshot_taken(str(tmp_path / "snapshot"), index, raft.term)
+        bench.driver.snapshots.taken(str(tmp_path / "snapshot"), index, raft.term)
         assert raft.log.first == index + 1 - kept
         bench.driver.close()
 

@@ -5,7 +5,6 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-from unittest.mock import MagicMock
 
 import pytest
 
@@ -57,15 +56,15 @@ def test_a_snapshot_that_finishes_late_is_still_recorded(tmp_path: Path) -> None
         driver = bench.driver
         await committed(bench, 6)
         term = driver.raft.term
-        driver.snapshot_taken(finished(tmp_path, 2), 2, term)
+        driver.snapshots.taken(finished(tmp_path, 2), 2, term)
         for index in (3, 4):
-            driver._snapshot_received("2", offer(index, term), finished(tmp_path, index))
+            driver.snapshots._received("2", offer(index, term), finished(tmp_path, index))
         await until(lambda: len(list(tmp_path.iterdir())) == 2)
-        place = driver.snapshot_place()
+        place = bench.newest.place
         assert os.path.exists(place.path)
         assert place.index == 4
-        driver._snapshot_received("2", offer(3, term), finished(tmp_path, 3))
-        assert driver.snapshot_place() == place
+        driver.snapshots._received("2", offer(3, term), finished(tmp_path, 3))
+        assert bench.newest.place == place
 
     with_driver(tmp_path, test)
 
@@ -77,8 +76,8 @@ def test_a_leader_names_none_that_it_does_not_know_to_be_committed(tmp_path: Pat
         await bench.driver.changed()
         index = log.last
         assert index > log.commit
-        bench.driver._snapshot_received("2", offer(index, term), finished(tmp_path, index))
-        assert bench.driver.snapshot_place().index <= log.commit
+        bench.driver.snapshots._received("2", offer(index, term), finished(tmp_path, index))
+        assert bench.newest.place.index <= log.commit
 
     with_driver(tmp_path, test)
 
@@ -91,13 +90,13 @@ def test_a_snapshot_beyond_the_end_of_the_log_is_not_recorded_yet(tmp_path: Path
         driver, log = bench.driver, bench.driver.raft.log
         await committed(bench, 3)
         term = driver.raft.term
-        driver.snapshot_taken(finished(tmp_path, log.last + 1), log.last + 1, term)
-        driver.snapshot_taken(finished(tmp_path, log.last), log.last, term + 1)
-        assert driver.snapshot is None
+        driver.snapshots.taken(finished(tmp_path, log.last + 1), log.last + 1, term)
+        driver.snapshots.taken(finished(tmp_path, log.last), log.last, term + 1)
+        assert bench.newest.file is None
         await committed(bench, 1)
         path = finished(tmp_path, log.last)
-        driver.snapshot_taken(path, log.last, term)
-        assert driver.snapshot_place().path == path
+        driver.snapshots.taken(path, log.last, term)
+        assert bench.newest.place.path == path
 
     with_driver(tmp_path, test)
 
@@ -106,14 +105,12 @@ def test_an_unreadable_snapshot_is_not_sent_and_a_new_one_is_requested(
     tmp_path: Path,
 ) -> None:
     async def test(bench: LoneDriver) -> None:
-        serving: Any = MagicMock()
-        bench.driver._serving = serving
         gone = SnapshotFile(str(tmp_path / "gone"), 1, 1, 0, members(1).encode())
-        bench.driver.snapshot = gone
-        bench.driver._send_snapshot("2")
-        serving.want_snapshot.assert_not_called()
-        bench.driver._send_snapshot("2")
-        serving.want_snapshot.assert_called_once()
+        bench.newest.replace(gone)
+        bench.driver.snapshots.send("2")
+        bench.serving.want_snapshot.assert_not_called()
+        bench.driver.snapshots.send("2")
+        bench.serving.want_snapshot.assert_called_once()
 
     with_driver(tmp_path, test)
 
@@ -127,8 +124,8 @@ def test_snapshots_of_the_same_entry_do_not_pile_up(tmp_path: Path) -> None:
         for time_ms in range(1000, 7000, 1000):
             path = snapshot_path(str(tmp_path), "1", time_ms, index)
             Path(path).touch()
-            driver.snapshot_taken(path, index, term)
+            driver.snapshots.taken(path, index, term)
         await until(lambda: len(list(tmp_path.iterdir())) <= 2)
-        assert os.path.exists(path) and driver.snapshot_place().path == path
+        assert os.path.exists(path) and bench.newest.place.path == path
 
     with_driver(tmp_path, test)

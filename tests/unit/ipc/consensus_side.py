@@ -15,13 +15,15 @@ from typing import Any
 
 from pyraft_fast._base.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._consensus.driver import Driver
-from pyraft_fast._consensus.log_export import LogExport
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
 from pyraft_fast._consensus.node import ConsensusNode
 from pyraft_fast._consensus.parent import ParentPipe
 from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher
 from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.serving_side import BatchIntake
+from pyraft_fast._consensus.snapshots.keeper import SnapshotKeeper
+from pyraft_fast._consensus.snapshots.log_export import LogExport
+from pyraft_fast._consensus.snapshots.newest import NewestSnapshot
 from pyraft_fast._consensus.system import OS
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import Identity
@@ -151,6 +153,17 @@ class Links:
         return 0
 
 
+class Keeper(SnapshotKeeper):
+    """The keeper of a node's snapshots, without transfers. `quiet` plays the other parts."""
+
+    def __init__(self, process: Process, rules: Any, links: Any, quiet: Any, wake: Any) -> None:
+        self._raft, self._links, self._wake, self._log = rules, links, wake, idle
+        self._publisher, self._newest = process.publisher, process.newest_snapshot
+        self._wal = self._writer = self._history = self._sender = self._receiver = quiet
+        self.fetcher = self.disk_space = quiet
+        self.log_export = LogExport(rules.log, process.loop.time)
+
+
 class Chief(Driver):
     """The driver of a running node."""
 
@@ -194,16 +207,16 @@ class Chief(Driver):
             call_soon=loop.call_soon, time=loop.time, steady_ms=lambda: 0
         )
         self._turn_callback = self._turn
-        self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
-        self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.disk_space = quiet
-        self._silence = self.history = quiet
+        self._host = self.disk = self._server = quiet
+        self._notice = self._ticks = self.clock = self._silence = quiet
         self.callers = {}
         self._serving = process.parent
         self.publisher = process.publisher
         self.raft = rules
         self._links = links
-        self.snapshot, self._damaged = snapshot, ""
-        self.log_export = LogExport(rules.log, loop.time)
+        if snapshot is not None:
+            process.newest_snapshot.replace(snapshot)
+        self.snapshots = Keeper(process, rules, links, quiet, self.wake)
         self._mailbox = process.mailbox_taken
         self.readiness = PeerReadiness(rules)
         self.intake = BatchIntake(process.mailbox_taken, self._me.incarnation, self.propose)
@@ -312,7 +325,7 @@ class Chief(Driver):
             pass  # earlier prunes run first on the same thread
         term = self.rules.log.cluster.history[index - 1].term
         offer = SnapshotOffer(index, term, 0, 1, MEMBERS.encode())
-        self._snapshot_received(PEER, offer, files.add(index))
+        self.snapshots._received(PEER, offer, files.add(index))
 
 
 class Half(ConsensusNode):
@@ -370,11 +383,12 @@ class Process:
         self.parent = Pipe(lambda _: self.node, idle, str, self.own_ring.add_received)
         self.parent.connection_made(transport)
         later = partial(self.loop.call_later, LAZY_SECONDS, lambda: self.publisher.wake_late())
+        self.newest_snapshot = NewestSnapshot(idle)
         self.publisher = Publisher(
             self.own_ring,
             lambda: wake(self.to_serving),
             later if rng.random() < 0.8 else None,
-            lambda: self.node._snapshot_place(),
+            lambda: self.newest_snapshot.place,
         )
         self.node = Half(self.parent, self.publisher)
         self.chief: Chief | None = None

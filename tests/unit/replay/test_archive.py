@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._consensus.log.wal import Wal
-from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
+from pyraft_fast._consensus.snapshots.log_export import KEEP_SECONDS, LogExport
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal
 from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog

@@ -15,14 +15,13 @@ advice. Its files are intact, and it can be restarted once there is space.
 import asyncio
 import contextlib
 import logging
-from typing import Final, NamedTuple, Protocol
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import MIB, SNAPSHOTS_KEPT
-from pyraft_fast._consensus.history_keeper import HistoryKeeper
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.parts import MemberParts
 from pyraft_fast._consensus.throttled_log import ThrottledLog
-from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotReceiver
-from pyraft_fast._raft.raft import Raft
+from pyraft_fast._consensus.transport.snapshots import SnapshotReceiver
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk
 from pyraft_fast._storage.history import retired_files
@@ -53,32 +52,33 @@ class DiskUsage(NamedTuple):
     history: int = 0
 
 
-class RoomHost(Protocol):
-    """The parts of the driver that can free space."""
-
-    raft: Raft
-    snapshot: SnapshotFile | None
-    history: HistoryKeeper
-    receiver: SnapshotReceiver
-
-    @property
-    def is_published(self) -> bool: ...
-    def drop_old_files(self) -> None: ...
-    def want_snapshot(self) -> None: ...
-    def log(self, level: int, text: str) -> None: ...
-    def wake(self) -> None: ...
-
-
 class DiskSpace:
-    """Checks the disk once a second and whenever the log runs out of space. Loop thread only."""
+    """Checks the disk once a second and whenever the log runs out of space. Loop thread only.
 
-    def __init__(self, driver: RoomHost, wal: Wal, folder: str, nid: str, disk: Disk) -> None:
-        self._driver = driver
-        self._disk = disk
-        self._wal = wal
-        self._folder = folder
-        self._nid = nid
+    While space is short it calls `drop_old_files`, which must respect the limits below.
+    """
+
+    def __init__(
+        self,
+        parts: MemberParts,
+        receiver: SnapshotReceiver,
+        drop_old_files: Callable[[], None],
+        wake: Callable[[], None],
+    ) -> None:
+        self._raft = parts.raft
+        self._serving = parts.serving
+        self._publisher = parts.publisher
+        self._disk = parts.system.disk
+        self._folder = parts.folder
+        self._nid = parts.host.identity.nid
+        self._wal = parts.wal
+        self._newest = parts.newest_snapshot
+        self._history = parts.history
+        self._receiver = receiver
+        self._drop_old_files = drop_old_files
+        self._wake = wake
         self._loop = asyncio.get_running_loop()
+
         self._found = DiskUsage(ENDLESS_BYTES, 0, 0, 0)
         self._is_measuring = False
         self._measured_at = -1  # the last log index at the previous check
@@ -86,7 +86,7 @@ class DiskSpace:
         self._is_full = False  # the log has run out of space since that check
         self._is_short = False
         self._has_yielded = False  # the history was given up for the log since that check
-        self._throttled_log = ThrottledLog(driver.log, WARN_SECONDS)
+        self._throttled_log = ThrottledLog(parts.host.log, WARN_SECONDS)
         self._asked: dict[int, float] = {}  # time of the first snapshot request, by log start
         self._full_at = -1  # index at which the log found no room
         self._wait_until = 0.0
@@ -130,10 +130,8 @@ class DiskSpace:
             self._is_measuring = True
             self._due_at = now + IDLE_SECONDS
             self._measured_at = self._wal.last
-            snapshot = self._driver.snapshot
-            path = "" if snapshot is None else snapshot.path
             job = self._loop.run_in_executor(
-                None, _measure, self._disk, self._folder, self._nid, path
+                None, _measure, self._disk, self._folder, self._nid, self._newest.place.path
             )
             job.add_done_callback(self._on_measured)
 
@@ -151,15 +149,14 @@ class DiskSpace:
         is_full, self._is_full = self._is_full, False
         self._has_yielded = is_full
 
-        snapshot = self._driver.snapshot
-        first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
+        first = self._newest.place.index + 1  # the first entry not in it
         behind = self._wal.bytes_from(first)
         need = newest + behind
         self._is_short = is_full or free < need + self._usable // SHORT_SHARE
 
         spare = free - need - self._usable // SHORT_SHARE
-        is_needed = self._is_short or self._driver.receiver.lacks_room
-        self._driver.history.trim(0 if is_needed else spare // HISTORY_SHARE)
+        is_needed = self._is_short or self._receiver.lacks_room
+        self._history.trim(0 if is_needed else spare // HISTORY_SHARE)
 
         # Tell the log how much space to leave for the next snapshot. `written` is the part of it
         # that is already on disk.
@@ -173,12 +170,13 @@ class DiskSpace:
             self._wal.leave(0)
 
         if self._is_short:
-            self._driver.drop_old_files()
+            self._drop_old_files()
             worth = 0 if is_full else max(self._usable // GAIN_SHARE, newest // SHORT_SHARE)
-            if behind > worth and not written and (is_full or self._driver.is_published):
+            is_published = self._publisher.has_published(self._raft.log.commit)
+            if behind > worth and not written and (is_full or is_published):
                 self._warn(need)
                 self._asked.setdefault(first, self._loop.time())
-                self._driver.want_snapshot()
+                self._serving.want_snapshot()
 
     def _may_fit(self, first: int) -> bool:
         """Whether to keep trying a snapshot, which may be smaller than the log it replaces."""
@@ -191,15 +189,15 @@ class DiskSpace:
         if self._found.history and not self._has_yielded:
             # This is no reason to hand over yet, so give the history time to go.
             self._has_yielded = True
-            self._driver.history.trim(0)
+            self._history.trim(0)
             return None
 
         if self._wal.last != self._full_at:  # there was progress since the last time
             self._full_at = self._wal.last
             self._wait_until = now + WAIT_SECONDS
             with contextlib.suppress(RaftException):  # alone, or nobody else could lead
-                self._driver.raft.transfer(None)
-                self._driver.wake()
+                self._raft.transfer(None)
+                self._wake()
 
         self._is_full = True
         self.check()

@@ -5,14 +5,12 @@ covers them, `drop` deletes everything before the cut. Neither keeps any state.
 """
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from pyraft_fast._config.settings import Settings
-from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.between_writes import between_writes
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.parts import MemberParts
+from pyraft_fast._consensus.snapshots.keeper import SnapshotKeeper
 from pyraft_fast._storage.history import delete_history
 from pyraft_fast._storage.leftovers import delete_leftovers
 from pyraft_fast._storage.snapshot import prune
@@ -23,23 +21,26 @@ POLL_SECONDS: Final = 0.02
 
 
 class FilePurge:
-    """Loop thread only. `pool` is the thread that retires snapshots and trims the history."""
+    """Loop thread only."""
 
-    def __init__(
-        self, driver: Driver, wal: Wal, settings: Settings, pool: ThreadPoolExecutor
-    ) -> None:
-        self._driver = driver
-        self._wal = wal
-        self._folder, self._nid = settings.folder, settings.nid
-        self._pool = pool
+    def __init__(self, parts: MemberParts, keeper: SnapshotKeeper) -> None:
+        self._log = parts.raft.log
+        self._publisher = parts.publisher
+        self._disk = parts.system.disk
+        self._folder, self._nid = parts.folder, parts.host.identity.nid
+        self._wal = parts.wal
+        self._writer = parts.writer
+        self._newest = parts.newest_snapshot
+        self._pool = parts.pool
+        self._keeper = keeper
 
     async def cut(self) -> int:
         """Begin a new segment, and return the last entry before it. Raises RaftException."""
-        sequence = await between_writes(self._driver.disk, self._wal, self._wal.begin_segment)
+        sequence = await between_writes(self._writer, self._wal, self._wal.begin_segment)
         # Until the entries before it are committed, a new leader may replace them with fewer.
         for _ in range(round(COMMIT_SECONDS_MAX / POLL_SECONDS)):
             last = self._wal.last_before(sequence)
-            if last <= self._driver.raft.log.commit:
+            if last <= self._log.commit:
                 return last
             await asyncio.sleep(POLL_SECONDS)
         raise TryAgain("its last writes are not committed; it needs a leader and a majority")
@@ -49,21 +50,19 @@ class FilePurge:
 
         Returns False while a member, an archiver or the serving process still needs any of that.
         """
-        driver = self._driver
-        newest = driver.snapshot_place()
-        if newest.index < last or driver.lacks_snapshot:
+        newest = self._newest.place
+        if newest.index < last or self._newest.is_damaged:
             raise TryAgain("its new snapshot was lost")
-        driver.drop_old_files(last)
-        if driver.raft.log.first <= last or driver.publisher.named not in ("", newest.path):
+        self._keeper.drop_old_files(last)
+        if self._log.first <= last or self._publisher.named not in ("", newest.path):
             return False
-        await between_writes(driver.disk, self._wal, partial(self._wal.compact, last + 1))
+        await between_writes(self._writer, self._wal, partial(self._wal.compact, last + 1))
         await asyncio.get_running_loop().run_in_executor(self._pool, self._delete, newest.path)
-        driver.disk_space.check(is_due=True)
+        self._keeper.disk_space.check(is_due=True)
         return True
 
     def _delete(self, newest: str) -> None:
-        disk = self._driver.system.disk
         self._wal.delete_old()
-        prune(self._folder, self._nid, [newest], 1, disk)
-        delete_history(disk, self._folder, self._nid)
-        delete_leftovers(disk, self._folder, self._nid)  # last, because it syncs the folder
+        prune(self._folder, self._nid, [newest], 1, self._disk)
+        delete_history(self._disk, self._folder, self._nid)
+        delete_leftovers(self._disk, self._folder, self._nid)  # last, as it syncs the folder
