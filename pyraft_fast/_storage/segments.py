@@ -23,7 +23,7 @@ sectors. Below, 0 is a sector of zeros, and x is one with other wrong bytes:
     A │ B 0 B │ C, "A was synced"   torn: B and C were both unsynced, so the log ends after A
     A │ 0 0 0 │ 0                   the log ends after A
 
-In every row that ends the log after A, `Wal.open` also asks the `manifest`. If that knows that B
+In every row that ends the log after A, `open_wal` also asks the `manifest`. If that knows that B
 was synced, the log is damaged after all. `write_groups` explains how zeros in the data are kept
 from looking like a missing sector.
 """

@@ -81,7 +81,7 @@ LOG: Final[list[Bug]] = [
     bug(
         "start-counted-twice",
         "a restarted node begins the very session it had before",
-        (f"{_WAL}_adopt", "else behind", "else on_disk.start"),
+        ("_consensus.log.opening:_start_after", "return before + max(", "return before + 0 * max("),
         seeds=40,
     ),
 ]

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.envelope import ONCE, inner_command
 from pyraft_fast._consensus.driver import Driver
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Membership
@@ -540,13 +541,6 @@ class CheckedWal(Wal):
 
     is_open = False  # while opening, the log rewrites what it found
 
-    @classmethod
-    def open(cls, *arguments: Any, **named: Any) -> tuple[Wal, Any]:  # type: ignore[override]
-        wal, recovered = super().open(*arguments, **named)
-        NOW[-1].opened(wal, recovered)
-        wal.is_open = True  # type: ignore[attr-defined]
-        return wal, recovered
-
     def _memory(self) -> Durable | None:
         return NOW[-1].durable[self._identity.incarnation] if self.is_open else None
 
@@ -597,6 +591,14 @@ class CheckedWal(Wal):
         mine = self._memory()
         if mine is not None:
             mine.sync()
+
+
+def open_checked_wal(*arguments: Any, **named: Any) -> tuple[Wal, Any]:
+    """Open a node's log, compare it with what was synced, and begin to record its writes."""
+    wal, recovered = open_wal(*arguments, **named)
+    NOW[-1].opened(wal, recovered)
+    wal.is_open = True  # type: ignore[attr-defined]
+    return wal, recovered
 
 
 class CheckedApplier(Applier):

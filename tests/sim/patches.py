@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._consensus import node
-from pyraft_fast._consensus.log import recovery
+from pyraft_fast._consensus.log import opening, recovery
 from pyraft_fast._consensus.membership.former_cluster import FormerCluster
 from pyraft_fast._consensus.snapshots import disk_space
 from pyraft_fast._consensus.transport import sender, snapshots
@@ -103,7 +103,8 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield node, "Driver", checks.CheckedDriver
     yield node, "FormerCluster", WatchedFormerCluster
     yield node, "RaftConfig", _config(shape)
-    yield recovery, "Wal", checks.CheckedWal
+    yield opening, "Wal", checks.CheckedWal
+    yield recovery, "open_wal", checks.open_checked_wal
     yield log_subsystem, "Applier", checks.CheckedApplier
     # The real process's memory says nothing about a simulated node, and is slow to measure.
     yield footprint, "allocated_bytes", lambda: 0

@@ -12,7 +12,7 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.transport.dialer import CONNECT_SECONDS_MAX
 from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._native._wire import Entry, HardState
@@ -223,7 +223,7 @@ class Simulation:
         entry = Entry.make(KIND_CONFIG, index + 1, term + 1, EPOCH_MS, membership)
         state = HardState(term + 1, "", index)
         for machine in self.machines.values():
-            wal, _ = Wal.open(
+            wal, _ = open_wal(
                 machine.folder,
                 machine.nid,
                 cluster=CLUSTER,

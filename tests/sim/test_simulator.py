@@ -188,7 +188,7 @@ def test_a_node_that_does_not_come_up_needs_a_reason(
 ) -> None:
     """A node fails the third time that it opens its log."""
     opens: dict[str, int] = {}
-    open_log = checks.CheckedWal.open
+    open_log = checks.open_checked_wal
 
     def opened(folder: str, *arguments: Any, **named: Any) -> Any:
         opens[folder] = opens.get(folder, 0) + 1
@@ -196,7 +196,7 @@ def test_a_node_that_does_not_come_up_needs_a_reason(
             raise error
         return open_log(folder, *arguments, **named)
 
-    monkeypatch.setattr(checks.CheckedWal, "open", opened)
+    monkeypatch.setattr(checks, "open_checked_wal", opened)
     text = violation_in(5)
     assert checks.STOPPED in text and str(error) in text
 

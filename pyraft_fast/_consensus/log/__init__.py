@@ -26,6 +26,7 @@ its sake, so it may lag. A restarted node can apply that much of its log without
 
     wal          what is written where, and in which order it is synced
     writer       which thread writes, and which jobs share a sync
+    opening      erases a torn end and numbers the start, before anything else is written
     recovery     a start: fits the log to the newest snapshot, or creates a log
     file_watch   notices files that were removed while the node runs
     renaming     turns the `*.log` files of release 0.11 into `*.wal`

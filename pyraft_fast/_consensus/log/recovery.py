@@ -11,6 +11,7 @@ import os
 from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.log.opening import identity_of_wal, open_wal
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._ipc.system import System
@@ -60,7 +61,7 @@ class RecoveredState(NamedTuple):
 def scan_folder(settings: Settings, disk: Disk) -> FolderContents:
     """See whether the folder holds a log and a snapshot. Raises StorageError, StartError."""
     check_log_end(settings.folder, settings.nid, disk)
-    log = Wal.identity(settings.folder, settings.nid, disk)
+    log = identity_of_wal(settings.folder, settings.nid, disk)
     if log is None and settings.load:
         return FolderContents(None, _backup(settings, disk), 0, [])
     newest, damaged = snapshots.newest_valid(settings.folder, settings.nid, disk)
@@ -126,7 +127,7 @@ def open_log(
     `start` numbers this run, unless an earlier one was higher. Raises StorageError, DamagedFile or
     StartError.
     """
-    wal, recovered = Wal.open(
+    wal, recovered = open_wal(
         settings.folder, settings.nid, start=start, disk=disk, segment_bytes=settings.segment_bytes
     )
     snapshot = found.snapshot
@@ -328,7 +329,7 @@ def join_cluster(
 
 
 def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int, ending: str) -> Wal:
-    return Wal.open(
+    return open_wal(
         settings.folder,
         settings.nid,
         cluster=cluster,

@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import MIB, SEGMENT_BYTES
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.recovery import agrees, check_joins
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
@@ -347,7 +348,7 @@ def _write_log(
     identity, found = survivor.identity, survivor.snapshot
     base, base_term = (0, 0) if found is None else (found.meta.index, found.meta.term)
     old_segments = names.segments(_listed(disk, survivor.folder), identity.nid)
-    wal, _ = Wal.open(
+    wal, _ = open_wal(
         stage,
         identity.nid,
         cluster=cluster,

@@ -24,7 +24,7 @@ import contextlib
 import threading
 from typing import Final
 
-from pyraft_fast._base.limits import FIRST_SEGMENT_BYTES, SEGMENT_BYTES
+from pyraft_fast._base.limits import FIRST_SEGMENT_BYTES
 from pyraft_fast._native._entry import (
     KIND_COMMANDS,
     KIND_RESET,
@@ -37,29 +37,21 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import (
     FULL,
-    OS_DISK,
     SECTOR_BYTES,
     Disk,
     failed,
-    read_exactly,
     write_all,
     write_zeros,
 )
 from pyraft_fast._storage.history import SEGMENT, Contents, HistoryFiles
-from pyraft_fast._storage.manifest import lost_tail, synced_offset
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.reader import OpenSegment, read_entries
 from pyraft_fast._storage.segment_repair import is_in_place, rewrite
 from pyraft_fast._storage.segments import (
     LogOnDisk,
     Positions,
-    RecoveredLog,
-    Segment,
-    damaged,
-    find_segments,
-    read_log,
 )
-from pyraft_fast._storage.spares import Spares, remove_temporary
+from pyraft_fast._storage.spares import Spares
 from pyraft_fast._storage.write_groups import (
     TRAILER,
     Head,
@@ -70,7 +62,6 @@ from pyraft_fast._storage.write_groups import (
 )
 from pyraft_fast.errors import StorageError, broken, check
 
-START_RANDOM_BITS: Final = 10  # random low bits of a start number
 LARGE_GROUP_BYTES: Final = 128 * 1024  # writing that many zeros costs more than it saves a sync
 _HEAD_BYTES_MAX = 1024  # segment record and first group of a new segment, generously
 _TRAILER_BYTES = len(TRAILER)
@@ -78,10 +69,16 @@ _RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is 
 
 
 class Wal:
-    """One node's log on disk. Create it with `Wal.open`."""
+    """One node's log on disk. `opening.open_wal` creates it."""
 
     def __init__(
-        self, folder: str, identity: LogIdentity, disk: Disk, segment_bytes: int, ending: str
+        self,
+        folder: str,
+        identity: LogIdentity,
+        start: int,
+        disk: Disk,
+        segment_bytes: int,
+        ending: str,
     ) -> None:
         self.ending = ending  # of the next segment's name
         self._folder = folder
@@ -100,7 +97,7 @@ class Wal:
 
         self._state = HardState(0, "", 0)
         self._last_term = 0
-        self._start = 0
+        self._start = start  # the number of this run, which every group records
 
         self.fd = -1  # these three describe the current segment; see `_use_newest`
         self._sequence = 0
@@ -111,168 +108,7 @@ class Wal:
         self._sealed = 0  # `end` when the last group written was a seal
         self._dead = ""  # why this log cannot be written any more
 
-    # Opening
-
-    @staticmethod
-    def identity(folder: str, nid: str, disk: Disk = OS_DISK) -> LogIdentity | None:
-        """The identity of the log in `folder`, or None if there is no log.
-
-        Raises StorageError or DamagedFile.
-        """
-        segments = find_segments(disk, folder, nid)
-        return segments[-1].head.identity if segments else None
-
-    @classmethod
-    def open(
-        cls,
-        folder: str,
-        nid: str,
-        *,
-        cluster: int = 0,
-        incarnation: int = 0,
-        start: int = 1,
-        disk: Disk = OS_DISK,
-        segment_bytes: int = SEGMENT_BYTES,
-        ending: str = names.WAL,
-    ) -> tuple[Wal, RecoveredLog]:
-        """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
-
-        A nonzero `cluster` or `incarnation` must match an existing log, which also keeps its own
-        `ending`. `start` numbers this run, and is raised if an earlier run had a higher number.
-        Everything in `RecoveredLog`, including that number, is durable on return. The caller must
-        check that there is no gap between the newest snapshot and the log.
-
-        Raises StorageError or DamagedFile.
-        """
-        remove_temporary(disk, folder, nid)
-        on_disk = read_log(disk, folder, nid)
-        if on_disk is None:
-            check(cluster > 0 and incarnation > 0, "a new log has an identity", cluster)
-            wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes, ending)
-            wal._start = start
-            try:
-                wal._rotate(1, 0, HardState(0, "", 0), [])
-            except BaseException:
-                wal._close_files()
-                raise
-            return wal, wal._recovered(None, True)
-
-        identity = on_disk.segments[0].head.identity
-        if cluster not in (0, identity.cluster) or incarnation not in (0, identity.incarnation):
-            raise StorageError(
-                f"the log in {folder} is of cluster {identity.cluster}, incarnation "
-                f"{identity.incarnation}, not of {cluster}, {incarnation}"
-            )
-
-        # Zeros in place of the last groups look like a shorter log. Only the manifest can tell.
-        newest = on_disk.segments[-1]
-        if on_disk.end < (synced := synced_offset(folder, newest.head, disk)):
-            raise damaged(newest.path, on_disk.end, lost_tail(synced))
-
-        ending = names.ending_of([segment.path for segment in on_disk.segments])
-        wal = cls(folder, identity, disk, segment_bytes, ending)
-        try:
-            wal._adopt(on_disk, start)
-        except BaseException:
-            wal._close_files()
-            raise
-        return wal, wal._recovered(on_disk, False)
-
-    def _recovered(self, on_disk: LogOnDisk | None, fresh: bool) -> RecoveredLog:
-        torn = on_disk.torn if on_disk else None
-        return RecoveredLog(
-            fresh,
-            self._identity,
-            on_disk.state if on_disk else HardState(0, "", 0),
-            self._positions.first,
-            self._positions.last,
-            self._last_term,
-            on_disk.reset if on_disk else None,
-            on_disk.configs if on_disk else [],
-            self._start,
-            on_disk.start if on_disk else 0,
-            str(torn) if torn else None,
-        )
-
-    def _adopt(self, on_disk: LogOnDisk, start: int) -> None:
-        """Open an existing log, erase its torn end, and make it all durable."""
-        for segment in on_disk.segments:
-            newest = segment is on_disk.segments[-1]
-            self._files.append(self._open_file(segment, newest))
-        self._use_newest()
-        self._positions = on_disk.positions
-        self._state = on_disk.state
-        self._last_term = on_disk.last_term
-
-        # If the clock was set back, the random bits still distinguish two copies of this log.
-        behind = on_disk.start + max(1, start % (1 << START_RANDOM_BITS))
-        self._start = start if start > on_disk.start else behind
-
-        self.end = self._durable = on_disk.end
-        # The number of write groups is not stored, so assume that they were small.
-        self._segment_groups = on_disk.end // SECTOR_BYTES
-
-        file = self._files[-1]
-        try:
-            data = read_exactly(
-                self._disk, file.fd, file.head.size_bytes - on_disk.durable, on_disk.durable
-            )
-            kept = on_disk.end - on_disk.durable
-            # Rewrite the tail, which may exist only in memory. After a failed sync the kernel still
-            # returns bytes that never reached the disk, and considers them clean.
-            write_all(self._disk, file.fd, data[:kept], on_disk.durable)
-
-            # Erase the torn end. If its remains lay under a later write that is torn too, the
-            # missing sectors would not be zeros, and the next start would find damage.
-            write_zeros(self._disk, file.fd, on_disk.end, on_disk.durable + len(data.rstrip(b"\0")))
-            self._disk.fdatasync(file.fd)
-            self._disk.fsync_dir(self._folder)
-        except OSError as error:
-            raise failed("recover", file.path, error) from error
-
-        # The seal carries the new start number. Without it on disk, the next run could use the same
-        # number, and its batches would be taken for repeats of ours.
-        self.seal()
-
-    def _open_file(self, segment: Segment, writable: bool) -> OpenSegment:
-        try:
-            fd = self._disk.open(segment.path, writable=writable)
-        except OSError as error:
-            raise failed("open", segment.path, error) from error
-        return OpenSegment(fd, segment.path, segment.head)
-
-    # Properties
-
-    @property
-    def first(self) -> int:
-        """Index of the oldest entry `read` can give. Any thread."""
-        with self._lock:
-            return self._positions.first
-
-    @property
-    def last(self) -> int:
-        """Index of the newest entry appended, durable or not. Any thread."""
-        with self._lock:
-            return self._positions.last
-
-    @property
-    def size_bytes(self) -> int:
-        """Length of all segments together. Any thread."""
-        with self._lock:
-            return sum(file.head.size_bytes for file in self._files)
-
-    @property
-    def segments(self) -> list[OpenSegment]:
-        """The open segments, oldest first. Any thread."""
-        with self._lock:
-            return list(self._files)
-
-    def synced_bytes(self, head: Head) -> int:
-        """How much of a segment is synced, or 0 if it is not the newest. Any thread."""
-        with self._lock:
-            return self._durable if self._files and self._files[-1].head == head else 0
-
-    # Writing
+    # Writing a group
 
     def append(self, state: HardState, records: list[bytes]) -> None:
         """Write one group: the hard state and sealed `records` with consecutive indexes.
@@ -313,11 +149,12 @@ class Wal:
     def stage(self, state: HardState, records: list[bytes], synced: bool) -> bytes | None:
         """Return the bytes that `append` would write, for the caller to write itself.
 
-        They belong in the file `fd`, and end at the offset `end`.
+        Most writes take this way. The bytes belong in the file `fd`, and end at the offset `end`.
+        The caller must then call `mark_written` or `lost` before any other writing method.
 
-        The caller must then call `mark_written` before any other writing method. Returns None if
-        one write is not enough and `append` must be used: a new segment is due, or the caller will
-        sync only this piece (`synced`) and earlier data are not durable. Writer thread.
+        Returns None if one write is not enough and `append` must be used: a new segment is due, or
+        the caller will sync only this piece (`synced`) and earlier data are not durable. Writer
+        thread.
         """
         first_index = self._check(state, records)
         size = 0
@@ -367,212 +204,16 @@ class Wal:
         self.sync()
         self._sealed = self.end
 
-    def reset(self, index: int, term: int, state: HardState) -> None:
-        """Drop all entries, and continue after a durable snapshot at `index`.
-
-        On return the change is durable and older segments are retired. Writer thread. After a
-        StorageError, retry or keep using the old log.
-        """
-        self._check_alive()
-        check(state.term >= self._state.term, "terms never go back", state, self._state)
-        record = seal(KIND_RESET, index, term, 0, 0, 0, 0, 0, b"")
-        self._rotate(index + 1, term, state, [record])
-        # The entries after the last recorded commit may be wrong, so a restore never uses them.
-        self._drop_oldest(len(self._files) - 1, max(self._state.commit, self._positions.first - 1))
-        self._state = state
-        self._last_term = term
-        with self._lock:
-            self._positions.restart(index + 1)
-        self._old.delete_all()
-
-    def compact(self, keep_from: int) -> int:
-        """Forget the oldest segments that hold no entry from `keep_from` on; returns how many.
-
-        The segment being written stays. `delete_old` deletes the files. Writer thread. Raises
-        StorageError.
-        """
-        self._check_alive()
-        count = 0
-        with self._lock:
-            end = self._positions.last + 1
-            for file in self._files[:-1]:
-                behind = self._positions.first_behind(file.head.sequence)
-                if behind > keep_from or behind == end != self._files[-1].head.first_index:
-                    break  # still needed, or no later segment shows where the log ends
-                count += 1
-        if count:
-            self.sync()  # entries that overwrote those in these segments must be durable first
-        self._drop_oldest(count, self._positions.last)
-        return count
-
-    def retire_into(self, history: HistoryFiles) -> None:
-        """From now on, keep the segments that `compact` and `reset` drop in `history`."""
-        self._old.retire_into(history)
-
-    def settled_beginning(self) -> tuple[int, int] | None:
-        """The first entry and the sequence of its segment, after a call of `delete_old`.
-
-        Returns None if the log was compacted again or closed. Any thread. Raises StorageError.
-        """
-        self._old.delete_all()
-        with self._lock:
-            if self._old.are_there or not self._files:
-                return None
-            return self._positions.first, self._files[0].head.sequence
-
-    def begin_segment(self) -> int:
-        """Let the next entry be the first of its segment, and return that segment's sequence.
-
-        Writer thread. Raises StorageError.
-        """
-        self._check_alive()
-        end = self._positions.last + 1
-        is_empty = self._positions.first_behind(self._sequence - 1) == end
-        if not (is_empty and self._files[-1].head.first_index == end):
-            self._rotate(end, self._last_term, self._state, [])
-        return self._sequence
-
-    def last_before(self, sequence: int) -> int:
-        """The last entry in front of the segment with this sequence. Any thread."""
-        with self._lock:
-            return self._positions.first_behind(sequence - 1) - 1
-
-    def rewrite_missing(self) -> list[str]:
-        """Write the segments again that another program has taken away, and return their paths.
-
-        The newest comes first. After a crash halfway, the next start then finds a gap, and not a
-        log that merely ends too early. Writer thread. Raises StorageError.
-        """
-        self.sync()
-        paths: list[str] = []
-        for number in range(len(self._files) - 1, -1, -1):
-            file = self._files[number]
-            try:
-                if is_in_place(self._disk, file):
-                    continue
-            except OSError as error:
-                raise failed("find", file.path, error) from error
-            copy = rewrite(self._disk, self._folder, file)
-            with self._lock:
-                self._files[number] = copy
-            self._use_newest()
-            with contextlib.suppress(OSError):
-                self._disk.close(file.fd)
-            paths.append(file.path)
-        return paths
-
-    def rename_segments(self) -> None:
-        """Give all segments the ending WAL. Writer thread. After a StorageError, call it again.
-
-        The oldest comes first, so that a release which sees only the others never takes them for a
-        log that ends earlier.
-        """
-        self._check_alive()
-        self._old.delete_all()  # these would enter the history under their old names
-        for number, file in enumerate(self.segments):
-            path = names.as_wal(file.path)
-            if path == file.path:
-                continue
-            try:
-                self._disk.rename(file.path, path)
-            except FileNotFoundError:
-                pass  # `rewrite_missing` will write it under its new name
-            except OSError as error:
-                raise failed("rename", file.path, error) from error
-            with self._lock:
-                self._files[number] = file._replace(path=path)
-            self._sync_folder()
-        self.ending = names.WAL
-
-    def bytes_from(self, index: int) -> int:
-        """The size of the segments from the one with entry `index` on, or 0 if there are none."""
-        with self._lock:
-            index = max(index, self._positions.first)
-            if index > self._positions.last:
-                return 0
-            sequence = self._positions.locate(index)[0]
-            begin = sequence - self._files[0].head.sequence
-            return sum([file.head.size_bytes for file in self._files[begin:]])
-
-    def leave(self, space_bytes: int, index: int = 0) -> None:
-        """Keep `space_bytes` of the disk free when creating segments. Any thread.
-
-        If `index` is given, the size of the log from there on is added to that.
-        """
-        self._left = (space_bytes, index)
-
-    def _left_bytes(self) -> int:
-        space_bytes, index = self._left
-        return space_bytes + (self.bytes_from(index) if index else 0)
-
-    @property
-    def is_alive(self) -> bool:
-        """Whether this process can still write the log."""
-        return not self._dead
-
-    def begin_of_last(self, bytes_max: int, index: int) -> int:
-        """The first entry of the segments with the `bytes_max` before `index`; 0 if it is gone."""
-        with self._lock:
-            if not self._positions.first <= index <= self._positions.last:
-                return 0
-            sequence, held = self._positions.locate(index)
-            oldest = self._files[0].head.sequence
-            while sequence > oldest and held < bytes_max:
-                sequence -= 1
-                held += self._files[sequence - oldest].head.size_bytes
-            return self._positions.first_behind(sequence - 1)
-
-    def wants_upkeep(self) -> bool:
-        """Whether `prepare_next` and `delete_old` have work to do. Any thread."""
-        return self._old.are_there or self._spares.wanted()
-
-    def prepare_next(self, uncached: bool = False) -> None:
-        """Preallocate the next segment by writing and syncing zeros. Background thread.
-
-        Otherwise the writer has to do that while everyone waits. `uncached` means that groups
-        bypass the page cache, so the zeros may too. A StorageError is harmless, because the writer
-        will try again itself.
-        """
-        self._spares.prepare(uncached)
-
-    def delete_old(self) -> None:
-        """Delete the files that `compact` has left. Any thread. Raises StorageError."""
-        self._old.delete_all()
-
-    def close(self) -> None:
-        """Seal (unless the log is dead) and close. Writer thread, and nothing else may run.
-
-        Raises StorageError if the seal fails; the files are closed all the same.
-        """
-        if self._closed:
-            return
-        try:
-            if not self._dead:
-                self.seal()
-        finally:
-            self._close_files()
-
-    def _close_files(self) -> None:
-        with self._lock:
-            self._closed = True
-            self._dead = self._dead or "it is closed"
-            files = self._files
-            self._files = []
-        for file in files:
-            with contextlib.suppress(OSError):
-                self._disk.close(file.fd)
-        self._spares.close()
-
-    def _check_alive(self) -> None:
-        if self._dead:
-            raise StorageError(f"the log in {self._folder} cannot be written: {self._dead}")
-
     def _check(self, state: HardState, records: list[bytes]) -> int:
         """Validate a group, and return its first index."""
         self._check_alive()
         if state.term < self._state.term:
             raise broken("terms never go back", state, self._state)
         return check_records(records, self._positions.last, self._state.commit)
+
+    def _check_alive(self) -> None:
+        if self._dead:
+            raise StorageError(f"the log in {self._folder} cannot be written: {self._dead}")
 
     def _fits(self, size: int) -> bool:
         """Whether `size` more bytes fit in the current segment."""
@@ -647,12 +288,79 @@ class Wal:
             self._dead = str(problem)
             raise problem from error
 
-    def _use_newest(self) -> None:
-        """Copy what every write needs to know about the last of `_files`."""
-        fd, _, head = self._files[-1]
-        self.fd = fd
-        self._sequence = head.sequence
-        self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
+    # Reading
+
+    def read(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`.
+
+        Returns [] if `lo` is not in the log. The entries may not be durable yet. Any thread. Raises
+        DamagedFile or StorageError.
+        """
+        with self._lock:
+            return read_entries(self._disk, self._files, self._positions, lo, hi, bytes_max)
+
+    @property
+    def first(self) -> int:
+        """Index of the oldest entry `read` can give. Any thread."""
+        with self._lock:
+            return self._positions.first
+
+    @property
+    def last(self) -> int:
+        """Index of the newest entry appended, durable or not. Any thread."""
+        with self._lock:
+            return self._positions.last
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether this process can still write the log."""
+        return not self._dead
+
+    @property
+    def size_bytes(self) -> int:
+        """Length of all segments together. Any thread."""
+        with self._lock:
+            return sum(file.head.size_bytes for file in self._files)
+
+    @property
+    def segments(self) -> list[OpenSegment]:
+        """The open segments, oldest first. Any thread."""
+        with self._lock:
+            return list(self._files)
+
+    def synced_bytes(self, head: Head) -> int:
+        """How much of a segment is synced, or 0 if it is not the newest. Any thread."""
+        with self._lock:
+            return self._durable if self._files and self._files[-1].head == head else 0
+
+    def bytes_from(self, index: int) -> int:
+        """The size of the segments from the one with entry `index` on, or 0 if there are none."""
+        with self._lock:
+            index = max(index, self._positions.first)
+            if index > self._positions.last:
+                return 0
+            sequence = self._positions.locate(index)[0]
+            begin = sequence - self._files[0].head.sequence
+            return sum([file.head.size_bytes for file in self._files[begin:]])
+
+    def begin_of_last(self, bytes_max: int, index: int) -> int:
+        """The first entry of the segments with the `bytes_max` before `index`; 0 if it is gone."""
+        with self._lock:
+            if not self._positions.first <= index <= self._positions.last:
+                return 0
+            sequence, held = self._positions.locate(index)
+            oldest = self._files[0].head.sequence
+            while sequence > oldest and held < bytes_max:
+                sequence -= 1
+                held += self._files[sequence - oldest].head.size_bytes
+            return self._positions.first_behind(sequence - 1)
+
+    def last_before(self, sequence: int) -> int:
+        """The last entry in front of the segment with this sequence. Any thread."""
+        with self._lock:
+            return self._positions.first_behind(sequence - 1) - 1
+
+    # New segments
 
     def _rotate(
         self,
@@ -706,6 +414,13 @@ class Wal:
         # that we have acknowledged from it.
         self._sync_folder()
 
+    def _use_newest(self) -> None:
+        """Copy what every write needs to know about the last of `_files`."""
+        fd, _, head = self._files[-1]
+        self.fd = fd
+        self._sequence = head.sequence
+        self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
+
     def _free_path(self, first_index: int, sequence: int) -> str:
         """Choose an unused path. The same first index may have been used before a truncation."""
         name = names.segment_name(self._identity.nid, first_index, 0, self.ending)
@@ -713,6 +428,82 @@ class Wal:
         if is_open or name in self._disk.listdir(self._folder):  # an open one may be deleted
             name = names.segment_name(self._identity.nid, first_index, sequence, self.ending)
         return names.joined(self._folder, name)
+
+    def begin_segment(self) -> int:
+        """Let the next entry be the first of its segment, and return that segment's sequence.
+
+        Writer thread. Raises StorageError.
+        """
+        self._check_alive()
+        end = self._positions.last + 1
+        is_empty = self._positions.first_behind(self._sequence - 1) == end
+        if not (is_empty and self._files[-1].head.first_index == end):
+            self._rotate(end, self._last_term, self._state, [])
+        return self._sequence
+
+    def wants_upkeep(self) -> bool:
+        """Whether `prepare_next` and `delete_old` have work to do. Any thread."""
+        return self._old.are_there or self._spares.wanted()
+
+    def prepare_next(self, uncached: bool = False) -> None:
+        """Preallocate the next segment by writing and syncing zeros. Background thread.
+
+        Otherwise the writer has to do that while everyone waits. `uncached` means that groups
+        bypass the page cache, so the zeros may too. A StorageError is harmless, because the writer
+        will try again itself.
+        """
+        self._spares.prepare(uncached)
+
+    def leave(self, space_bytes: int, index: int = 0) -> None:
+        """Keep `space_bytes` of the disk free when creating segments. Any thread.
+
+        If `index` is given, the size of the log from there on is added to that.
+        """
+        self._left = (space_bytes, index)
+
+    def _left_bytes(self) -> int:
+        space_bytes, index = self._left
+        return space_bytes + (self.bytes_from(index) if index else 0)
+
+    # Old segments
+
+    def compact(self, keep_from: int) -> int:
+        """Forget the oldest segments that hold no entry from `keep_from` on; returns how many.
+
+        The segment being written stays. `delete_old` deletes the files. Writer thread. Raises
+        StorageError.
+        """
+        self._check_alive()
+        count = 0
+        with self._lock:
+            end = self._positions.last + 1
+            for file in self._files[:-1]:
+                behind = self._positions.first_behind(file.head.sequence)
+                if behind > keep_from or behind == end != self._files[-1].head.first_index:
+                    break  # still needed, or no later segment shows where the log ends
+                count += 1
+        if count:
+            self.sync()  # entries that overwrote those in these segments must be durable first
+        self._drop_oldest(count, self._positions.last)
+        return count
+
+    def reset(self, index: int, term: int, state: HardState) -> None:
+        """Drop all entries, and continue after a durable snapshot at `index`.
+
+        On return the change is durable and older segments are retired. Writer thread. After a
+        StorageError, retry or keep using the old log.
+        """
+        self._check_alive()
+        check(state.term >= self._state.term, "terms never go back", state, self._state)
+        record = seal(KIND_RESET, index, term, 0, 0, 0, 0, 0, b"")
+        self._rotate(index + 1, term, state, [record])
+        # The entries after the last recorded commit may be wrong, so a restore never uses them.
+        self._drop_oldest(len(self._files) - 1, max(self._state.commit, self._positions.first - 1))
+        self._state = state
+        self._last_term = term
+        with self._lock:
+            self._positions.restart(index + 1)
+        self._old.delete_all()
 
     def _drop_oldest(self, count: int, last_valid: int) -> None:
         """Close the oldest `count` segments, and queue them for the history or for deletion.
@@ -730,16 +521,124 @@ class Wal:
                 with contextlib.suppress(OSError):
                     self._disk.close(file.fd)
 
-    # Reading
+    def delete_old(self) -> None:
+        """Delete the files that `compact` has left. Any thread. Raises StorageError."""
+        self._old.delete_all()
 
-    def read(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
-        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`.
+    def retire_into(self, history: HistoryFiles) -> None:
+        """From now on, keep the segments that `compact` and `reset` drop in `history`."""
+        self._old.retire_into(history)
 
-        Returns [] if `lo` is not in the log. The entries may not be durable yet. Any thread. Raises
-        DamagedFile or StorageError.
+    def settled_beginning(self) -> tuple[int, int] | None:
+        """The first entry and the sequence of its segment, after a call of `delete_old`.
+
+        Returns None if the log was compacted again or closed. Any thread. Raises StorageError.
         """
+        self._old.delete_all()
         with self._lock:
-            return read_entries(self._disk, self._files, self._positions, lo, hi, bytes_max)
+            if self._old.are_there or not self._files:
+                return None
+            return self._positions.first, self._files[0].head.sequence
+
+    def rewrite_missing(self) -> list[str]:
+        """Write the segments again that another program has taken away, and return their paths.
+
+        The newest comes first. After a crash halfway, the next start then finds a gap, and not a
+        log that merely ends too early. Writer thread. Raises StorageError.
+        """
+        self.sync()
+        paths: list[str] = []
+        for number in range(len(self._files) - 1, -1, -1):
+            file = self._files[number]
+            try:
+                if is_in_place(self._disk, file):
+                    continue
+            except OSError as error:
+                raise failed("find", file.path, error) from error
+            copy = rewrite(self._disk, self._folder, file)
+            with self._lock:
+                self._files[number] = copy
+            self._use_newest()
+            with contextlib.suppress(OSError):
+                self._disk.close(file.fd)
+            paths.append(file.path)
+        return paths
+
+    def rename_segments(self) -> None:
+        """Give all segments the ending WAL. Writer thread. After a StorageError, call it again.
+
+        The oldest comes first, so that a release which sees only the others never takes them for a
+        log that ends earlier.
+        """
+        self._check_alive()
+        self._old.delete_all()  # these would enter the history under their old names
+        for number, file in enumerate(self.segments):
+            path = names.as_wal(file.path)
+            if path == file.path:
+                continue
+            try:
+                self._disk.rename(file.path, path)
+            except FileNotFoundError:
+                pass  # `rewrite_missing` will write it under its new name
+            except OSError as error:
+                raise failed("rename", file.path, error) from error
+            with self._lock:
+                self._files[number] = file._replace(path=path)
+            self._sync_folder()
+        self.ending = names.WAL
+
+    # The beginning and the end of a run
+
+    def begin_empty(self) -> None:
+        """Create the first segment of a new log. After a StorageError, the log is closed."""
+        try:
+            self._rotate(1, 0, self._state, [])
+        except BaseException:
+            self._close_files()
+            raise
+
+    def resume(self, on_disk: LogOnDisk, files: list[OpenSegment]) -> None:
+        """Continue an existing log, all of which is durable. After a StorageError, it is closed."""
+        self._files = files
+        self._use_newest()
+        self._positions = on_disk.positions
+        self._state = on_disk.state
+        self._last_term = on_disk.last_term
+        self.end = self._durable = on_disk.end
+        # The number of write groups is not stored, so assume that they were small.
+        self._segment_groups = on_disk.end // SECTOR_BYTES
+
+        # The seal carries the new start number. Without it on disk, the next run could use the same
+        # number, and its batches would be taken for repeats of ours.
+        try:
+            self.seal()
+        except BaseException:
+            self._close_files()
+            raise
+
+    def close(self) -> None:
+        """Seal (unless the log is dead) and close. Writer thread, and nothing else may run.
+
+        Raises StorageError if the seal fails; the files are closed all the same.
+        """
+        if self._closed:
+            return
+        try:
+            if not self._dead:
+                self.seal()
+        finally:
+            self._close_files()
+
+    def _close_files(self) -> None:
+        with self._lock:
+            self._closed = True
+            self._dead = self._dead or "it is closed"
+            files = self._files
+            self._files = []
+        for file in files:
+            with contextlib.suppress(OSError):
+                self._disk.close(file.fd)
+        self._spares.close()
 
 
 def _has_commands(records: list[bytes]) -> bool:

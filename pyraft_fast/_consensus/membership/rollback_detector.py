@@ -31,7 +31,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import MEMBERS_MAX
-from pyraft_fast._consensus.log.wal import START_RANDOM_BITS
+from pyraft_fast._consensus.log.opening import START_RANDOM_BITS
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_NODE,
     REFUSED_OLD,

@@ -1,7 +1,7 @@
 """The log of a node that has survived its cluster, for tests of `pyraft-fast recover`."""
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, packb, seal
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._native._wire import entry_of as entry_in
@@ -36,9 +36,9 @@ def entry_of(index: int) -> Entry:
 
 def write_log(folder: str, disk: Disk = OS_DISK, last: int = LAST) -> None:
     for _ in range(3):  # the log is opened a few times, as restarts do
-        wal, _ = Wal.open(folder, NID, cluster=OLD, incarnation=5, disk=disk, segment_bytes=SEGMENT)
+        wal, _ = open_wal(folder, NID, cluster=OLD, incarnation=5, disk=disk, segment_bytes=SEGMENT)
         wal.close()
-    wal, _ = Wal.open(folder, NID, disk=disk, segment_bytes=SEGMENT)
+    wal, _ = open_wal(folder, NID, disk=disk, segment_bytes=SEGMENT)
     wal.append(HardState(1, NID, 0), [entry_of(index).record for index in range(1, 6)])
     wal.append(HardState(2, "2", 5), [entry_of(index).record for index in range(6, last + 1)])
     wal.append(HardState(TERM, "3", COMMIT), [])

@@ -15,6 +15,7 @@ import pytest
 
 from pyraft_fast._consensus.event_loop import LoopPoller
 from pyraft_fast._consensus.log import writer
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import (
     ALWAYS,
@@ -253,7 +254,7 @@ def test_a_disk_that_hangs_does_not_hold_up_the_end() -> None:
 
 
 def opened(folder: Path, segment_bytes: int = 1 << 16) -> Wal:
-    return Wal.open(str(folder), "n1", cluster=1, incarnation=5, segment_bytes=segment_bytes)[0]
+    return open_wal(str(folder), "n1", cluster=1, incarnation=5, segment_bytes=segment_bytes)[0]
 
 
 def record(index: int, term: int, size: int) -> bytes:
@@ -282,7 +283,7 @@ def test_groups_over_many_segments_are_found_again(tmp_path: Path, fsync: str) -
         assert disk.stop(20)
 
     asyncio.run(main())
-    wal, found = Wal.open(str(tmp_path), "n1", segment_bytes=1 << 16)
+    wal, found = open_wal(str(tmp_path), "n1", segment_bytes=1 << 16)
     assert (found.first, found.last, found.last_term, found.state.term) == (1, 300, 4, 4)
     assert found.torn is None
     wal.close()
@@ -397,7 +398,7 @@ def test_the_loop_writes_while_the_disk_is_quick(
         assert disk.stop(20)
 
     asyncio.run(main())
-    wal, found = Wal.open(str(tmp_path), "n1", segment_bytes=1 << 20)
+    wal, found = open_wal(str(tmp_path), "n1", segment_bytes=1 << 20)
     assert (found.last, found.torn) == (len(steps), None)
     wal.close()
 
@@ -455,7 +456,7 @@ def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_hear
         assert "done" not in heard
 
     asyncio.run(main())
-    wal, found = Wal.open(str(tmp_path), "n1", segment_bytes=8192)
+    wal, found = open_wal(str(tmp_path), "n1", segment_bytes=8192)
     assert (found.last, found.last_term) == (9, 1)
     wal.close()
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.writer import (
     ALWAYS,
     EVERYSEC,
@@ -86,7 +86,7 @@ class LogWriterRun:
 
     def __init__(self, rng: Random, folder: Path) -> None:
         self.rng = rng
-        self.wal = Wal.open(
+        self.wal = open_wal(
             str(folder), "n1", cluster=1, incarnation=5, segment_bytes=SEGMENT_BYTES
         )[0]
         self.errors: list[BaseException] = []
@@ -173,7 +173,7 @@ class LogWriterRun:
 
 def check_found(folder: Path, run: LogWriterRun, is_whole: bool) -> None:
     """Check that the files hold the state after the last reported job, or after a later one."""
-    wal, found = Wal.open(str(folder), "n1", segment_bytes=SEGMENT_BYTES)
+    wal, found = open_wal(str(folder), "n1", segment_bytes=SEGMENT_BYTES)
     entries = [
         (entry.term, len(entry.payload))
         for index in range(found.first, found.last + 1)

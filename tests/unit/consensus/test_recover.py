@@ -10,6 +10,7 @@ import pytest
 from pyraft_fast import cli
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.log import recovery, rescue
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.node import make_raft
 from pyraft_fast._native._entry import KIND_CONFIG, header
@@ -50,7 +51,7 @@ def write_snapshot(folder: str, index: int, disk: Disk = OS_DISK) -> str:
 
 
 def opened(folder: str, disk: Disk = OS_DISK) -> tuple[Wal, HardState, int]:
-    wal, found = Wal.open(folder, NID, disk=disk, segment_bytes=SEGMENT)
+    wal, found = open_wal(folder, NID, disk=disk, segment_bytes=SEGMENT)
     assert (found.identity.cluster, found.identity.incarnation) == (NEW, 5)
     return wal, HardState(*found.state), found.start
 
@@ -407,7 +408,7 @@ def test_a_damaged_newest_snapshot_is_passed_over_where_the_log_joins_the_older(
 
 def test_a_hole_between_snapshot_and_log_is_refused(tmp_path: Path) -> None:
     folder = str(tmp_path)
-    wal, _ = Wal.open(folder, NID, cluster=OLD, incarnation=5, segment_bytes=SEGMENT)
+    wal, _ = open_wal(folder, NID, cluster=OLD, incarnation=5, segment_bytes=SEGMENT)
     wal.reset(20, 2, HardState(2, "", 20))
     wal.close()
     write_snapshot(folder, 10)
@@ -418,12 +419,12 @@ def test_a_hole_between_snapshot_and_log_is_refused(tmp_path: Path) -> None:
 def test_there_must_be_one_node_with_data(tmp_path: Path) -> None:
     with pytest.raises(StartError, match="no log of any node"):
         call(tmp_path, "--yes")
-    wal, _ = Wal.open(str(tmp_path), NID, cluster=OLD, incarnation=5, segment_bytes=SEGMENT)
+    wal, _ = open_wal(str(tmp_path), NID, cluster=OLD, incarnation=5, segment_bytes=SEGMENT)
     wal.append(HardState(1, "", 0), [])
     wal.close()
     with pytest.raises(StartError, match="has no data"):
         call(tmp_path, "--yes")
-    wal, _ = Wal.open(str(tmp_path), "2", cluster=OLD, incarnation=6, segment_bytes=SEGMENT)
+    wal, _ = open_wal(str(tmp_path), "2", cluster=OLD, incarnation=6, segment_bytes=SEGMENT)
     wal.close()
     with pytest.raises(ConfigError, match=r"several nodes \(1, 2\)"):
         call(tmp_path, "--yes")

@@ -4,7 +4,7 @@ import random
 from pathlib import Path
 
 from pyraft_fast._consensus.log import rescue
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._native._entry import KIND_CONFIG
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.log import EntryLog
@@ -22,7 +22,7 @@ OUT = HISTORY[-1].with_removed(NID)
 def write_removal(folder: str) -> None:
     """Write a log that continues past the node's removal, as when a leader removes itself."""
     write_log(folder)
-    wal, _ = Wal.open(folder, NID, segment_bytes=SEGMENT)
+    wal, _ = open_wal(folder, NID, segment_bytes=SEGMENT)
     later = OUT.with_removed("2")
     wal.append(
         HardState(5, "", LAST + 2),
@@ -37,7 +37,7 @@ def write_removal(folder: str) -> None:
 def recovered(folder: str) -> list[Entry]:
     """The entries of the new log."""
     rescue.rescue(rescue.examine(folder, NID), NEW, ME.addr, segment_bytes=SEGMENT)
-    wal, _ = Wal.open(folder, NID, segment_bytes=SEGMENT)
+    wal, _ = open_wal(folder, NID, segment_bytes=SEGMENT)
     entries = list(wal.read(wal.first, wal.last + 1, 10**9))
     wal.close()
     return entries

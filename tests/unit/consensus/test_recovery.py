@@ -8,7 +8,7 @@ import pytest
 from pyraft_fast._base.limits import KIB
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.log import recovery
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.node import make_raft
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
@@ -31,7 +31,7 @@ def settings(tmp_path: Path) -> Settings:
 
 def write_log(settings: Settings, terms: list[int], hard: HardState) -> None:
     """Write entries of these terms, each with a time of 1000 times its index."""
-    wal, _ = Wal.open(
+    wal, _ = open_wal(
         settings.folder,
         "1",
         cluster=CLUSTER,
@@ -67,7 +67,7 @@ def test_a_log_goes_on_where_it_stopped(settings: Settings) -> None:
 def test_a_torn_end_is_reported_by_a_node_without_a_snapshot_too(settings: Settings) -> None:
     """The node first checks whether the log is blank, which must not silently cut off the end."""
     write_log(settings, [1, 1, 2], HardState(3, "2", 2))
-    wal, _ = Wal.open(settings.folder, "1", segment_bytes=settings.segment_bytes)
+    wal, _ = open_wal(settings.folder, "1", segment_bytes=settings.segment_bytes)
     records = [Entry.make(NOOP, n, 3, n * 1000, b"").record for n in range(4, 24)]
     wal.append(HardState(3, "2", 2), records)  # the machine then stops before the sync
     path = max(Path(settings.folder).glob("*.wal"))

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.snapshots.log_export import KEEP_SECONDS, LogExport
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal
 from pyraft_fast._native._wire import HardState, entry_of
@@ -208,7 +208,7 @@ def test_log_fails_until_a_snapshot_follows_a_repair(tmp_path: Path) -> None:
 
 
 def test_only_the_latest_moment_has_the_entries_that_look_uncommitted(tmp_path: Path) -> None:
-    wal, _ = Wal.open(str(tmp_path), "1", cluster=7, incarnation=1, segment_bytes=65536)
+    wal, _ = open_wal(str(tmp_path), "1", cluster=7, incarnation=1, segment_bytes=65536)
     wal.append(HardState(1, "", 0), [entry(index) for index in range(1, 11)])
     wal.append(HardState(1, "", 8), [])
     wal.sync()
@@ -307,7 +307,7 @@ def test_log_leaves_out_the_writes_of_a_removed_member(tmp_path: Path) -> None:
 def test_a_restore_refuses_a_node_that_has_a_log_but_no_snapshot_yet(tmp_path: Path) -> None:
     backup, folder = add_backup(tmp_path, 10), tmp_path / "node"
     folder.mkdir()
-    wal, _ = Wal.open(str(folder), "1", cluster=7, incarnation=1, segment_bytes=65536)
+    wal, _ = open_wal(str(folder), "1", cluster=7, incarnation=1, segment_bytes=65536)
     wal.append(HardState(1, "", 1), [entry(1)])
     wal.sync()
     wal.close()

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import header
 from pyraft_fast._native._wire import HardState
@@ -19,7 +20,7 @@ from tests.unit.storage.model import CLUSTER, INCARNATION, NID, SEGMENT_BYTES, r
 
 
 def log_in(folder: Path, ending: str = ".wal") -> Wal:
-    wal, _ = Wal.open(
+    wal, _ = open_wal(
         str(folder),
         NID,
         cluster=CLUSTER,

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, seal
 from pyraft_fast._native._wire import HardState
@@ -69,7 +70,7 @@ class Driver:
 
     def open(self) -> RecoveredLog:
         """Open the log, and check that it is in the last synced state or a later one."""
-        self.wal, found = Wal.open(
+        self.wal, found = open_wal(
             FOLDER,
             NID,
             cluster=CLUSTER,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._native._entry import KIND_NOOP, Batch, seal
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.membership import Member, Membership
@@ -25,7 +25,7 @@ def commands(index: int, *rows: list[object]) -> bytes:
 @pytest.fixture
 def log():
     disk = FakeDisk()
-    wal, _ = Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
+    wal, _ = open_wal(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
     wal.append(HardState(1, NID, 0), [seal(KIND_NOOP, 1, 1, 5, 0, 0, 0, 0, b"")])
     wal.append(
         HardState(1, NID, 1),
@@ -117,7 +117,7 @@ def test_other_files_are_refused(tmp_path):
 
 
 def test_a_log_on_the_real_disk_is_shown(tmp_path):
-    wal, _ = Wal.open(str(tmp_path), NID, cluster=1, incarnation=2, segment_bytes=4096)
+    wal, _ = open_wal(str(tmp_path), NID, cluster=1, incarnation=2, segment_bytes=4096)
     wal.append(HardState(1, "", 0), [commands(1, ["SET", "a", "b"])])
     wal.close()
     (path,) = tmp_path.iterdir()

@@ -13,7 +13,7 @@ import pytest
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._consensus.log import rescue
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
 from pyraft_fast._storage import barrier, names, snapshot
@@ -253,7 +253,7 @@ def test_a_log_is_whole_at_each_step_of_its_renaming() -> None:
     old, last = FakeDisk(), 16
     entries = [record(index, 1, b"x" * 1000) for index in range(1, last + 1)]
     new = {"cluster": OLD, "incarnation": 1, "segment_bytes": 8192, "ending": names.LOG}
-    wal, _ = Wal.open(FOLDER, NID, disk=old, **new)
+    wal, _ = open_wal(FOLDER, NID, disk=old, **new)
     for entry in entries:
         wal.append(HardState(1, "", 0), [entry])
     wal.close()
@@ -261,7 +261,7 @@ def test_a_log_is_whole_at_each_step_of_its_renaming() -> None:
     assert len(files) >= 3 and all(path.endswith(".log") for path in files)
 
     def rename(disk: StrictDisk) -> None:
-        wal, _ = Wal.open(FOLDER, NID, disk=disk, segment_bytes=8192)
+        wal, _ = open_wal(FOLDER, NID, disk=disk, segment_bytes=8192)
         barrier.put_up(disk, FOLDER, NID)
         wal.rename_segments()
 
@@ -274,7 +274,7 @@ def test_a_log_is_whole_at_each_step_of_its_renaming() -> None:
         assert not barrier.restored_fingerprint(FOLDER, NID, disk)
         assert not renamed or names.restored_nids(disk.listdir(FOLDER)) == [NID]
 
-        wal, _ = Wal.open(FOLDER, NID, disk=disk, segment_bytes=8192)
+        wal, _ = open_wal(FOLDER, NID, disk=disk, segment_bytes=8192)
         assert wal.ending == (names.WAL if renamed else names.LOG)
         assert [entry.record for entry in wal.read(1, last + 1, MIB)] == entries
         wal.rename_segments()
@@ -343,5 +343,7 @@ def test_no_sync_bypasses_the_disk_or_these_tests() -> None:
     direct = re.compile(r"\bos\.(fsync|fdatasync|sync)\b|\bsync_(data|file)\b")
     found = {path.name for path in PYTHON if direct.search(path.read_text())}
     assert found == {"platform.py", "disk.py"}
-    elsewhere = syncs.syncing("_consensus.log.wal:", "_storage.segment_repair:")
+    elsewhere = syncs.syncing(
+        "_consensus.log.wal:", "_consensus.log.opening:", "_storage.segment_repair:"
+    )
     assert {*syncs.functions_that_sync()} == {*CAUGHT_BY, *elsewhere}

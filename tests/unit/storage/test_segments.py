@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage import names
 from pyraft_fast._storage import write_groups as groups_module
@@ -144,7 +144,7 @@ def test_a_head_is_read_as_it_was_written():
 def make_log(close: bool) -> FakeDisk:
     """A log of three segments with groups of every kind of content."""
     disk = FakeDisk(1)
-    wal, _ = Wal.open(
+    wal, _ = open_wal(
         FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk, segment_bytes=4096
     )
     random = Random(4)
@@ -221,7 +221,7 @@ def test_a_missing_segment_in_the_middle_is_named():
     assert len(segments) >= 3
     del disk.files[segments[1].path]
     with pytest.raises(DamagedFile, match="files are missing"):
-        Wal.open(FOLDER, NID, disk=disk)
+        open_wal(FOLDER, NID, disk=disk)
 
 
 def test_a_shortened_segment_is_named():
@@ -229,14 +229,14 @@ def test_a_shortened_segment_is_named():
     path = find_segments(disk, FOLDER, NID)[-1].path
     del disk.files[path].live[4000:]
     with pytest.raises(DamagedFile, match="4000 bytes"):
-        Wal.open(FOLDER, NID, disk=disk)
+        open_wal(FOLDER, NID, disk=disk)
 
 
 def test_an_empty_or_strange_file_under_a_segment_name_is_named():
     disk = make_log(True)
     disk.close(disk.create(f"{FOLDER}/{names.segment_name(NID, 99)}"))
     with pytest.raises(DamagedFile, match="0000000099"):
-        Wal.open(FOLDER, NID, disk=disk)
+        open_wal(FOLDER, NID, disk=disk)
 
 
 def test_a_log_of_a_newer_program_is_no_damage(monkeypatch):
@@ -244,7 +244,7 @@ def test_a_log_of_a_newer_program_is_no_damage(monkeypatch):
     disk = FakeDisk()
     with monkeypatch.context() as newer:
         newer.setattr(groups_module, "VERSION", groups_module.VERSION + 1)
-        wal, _ = Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
+        wal, _ = open_wal(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
         wal.close()
     with pytest.raises(NewerFile, match=r"\.wal was written by a newer .* format 2 .* leave its"):
         find_segments(disk, FOLDER, NID)
@@ -254,7 +254,7 @@ def test_a_segment_of_another_log_is_named():
     disk = make_log(True)
     path = find_segments(disk, FOLDER, NID)[-1].path
     other = FakeDisk()
-    Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=5, disk=other, segment_bytes=4096)
+    open_wal(FOLDER, NID, cluster=CLUSTER, incarnation=5, disk=other, segment_bytes=4096)
     data = bytearray(other.files[f"{FOLDER}/{names.segment_name(NID, 1)}"].live)
     head, begin = decode_head(bytes(data))
     newest = find_segments(disk, FOLDER, NID)[-1].head.sequence
@@ -262,7 +262,7 @@ def test_a_segment_of_another_log_is_named():
     data[:begin] = moved.ljust(begin, b"\0")
     disk.files[path].live[:] = data
     with pytest.raises(DamagedFile, match="another log"):
-        Wal.open(FOLDER, NID, disk=disk)
+        open_wal(FOLDER, NID, disk=disk)
 
 
 # Positions

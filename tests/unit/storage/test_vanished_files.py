@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._storage.manifest import check_log_end, forget_log, remains, write_manifest
 from pyraft_fast._storage.segments import read_log
 from pyraft_fast._storage.small_files import write_small
@@ -33,7 +33,7 @@ def test_a_crash_while_the_log_is_written_back_never_leaves_a_shorter_log() -> N
             assert log is None or log.positions.last == last
         else:
             disk.lose_power()
-            wal, _ = Wal.open(FOLDER, NID, disk=disk)
+            wal, _ = open_wal(FOLDER, NID, disk=disk)
             assert (wal.first, wal.last) == (1, last)
             return
     pytest.fail("the log was never written back")
@@ -48,7 +48,7 @@ def test_a_log_that_was_written_back_survives_a_power_loss() -> None:
         disk.fsync_dir(FOLDER)
         assert driver.wal.rewrite_missing()
         disk.lose_power()
-        wal, _ = Wal.open(FOLDER, NID, disk=disk)
+        wal, _ = open_wal(FOLDER, NID, disk=disk)
         assert (wal.first, wal.last) == (1, driver.wal.last)
 
 

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._base import limits
-from pyraft_fast._consensus.log.wal import LARGE_GROUP_BYTES, Wal
+from pyraft_fast._consensus.log.opening import identity_of_wal, open_wal
+from pyraft_fast._consensus.log.wal import LARGE_GROUP_BYTES
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_NOOP
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage import names, reader
@@ -35,14 +36,14 @@ from .model import (
 
 def test_a_new_log_is_empty_and_counts_its_starts():
     disk = FakeDisk()
-    wal, found = Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
+    wal, found = open_wal(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
     assert (found.fresh, found.first, found.last, found.last_term) == (True, 1, 0, 0)
     assert (found.start, found.reset, found.torn, found.configs) == (1, None, None, [])
     wal.close()
-    wal, found = Wal.open(FOLDER, NID, disk=disk)
+    wal, found = open_wal(FOLDER, NID, disk=disk)
     assert (found.fresh, found.start, found.identity) == (False, 2, (CLUSTER, NID, INCARNATION))
-    assert Wal.identity(FOLDER, NID, disk) == (CLUSTER, NID, INCARNATION)
-    assert Wal.identity(FOLDER, "other", disk) is None
+    assert identity_of_wal(FOLDER, NID, disk) == (CLUSTER, NID, INCARNATION)
+    assert identity_of_wal(FOLDER, "other", disk) is None
     wal.close()
 
 
@@ -51,10 +52,10 @@ def test_two_copies_of_a_log_begin_different_starts_though_the_clock_was_set_bac
     starts = []
     for rng in (17, 900):
         disk = FakeDisk()
-        Wal.open(
+        open_wal(
             FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, start=5000 << 10, disk=disk
         )[0].close()
-        wal, found = Wal.open(FOLDER, NID, start=4000 << 10 | rng, disk=disk)
+        wal, found = open_wal(FOLDER, NID, start=4000 << 10 | rng, disk=disk)
         starts.append(found.start)
         wal.close()
     assert 5000 << 10 < starts[0] < starts[1] < 5001 << 10
@@ -63,10 +64,10 @@ def test_two_copies_of_a_log_begin_different_starts_though_the_clock_was_set_bac
 def test_a_new_log_needs_an_identity_and_an_old_one_keeps_its_own():
     disk = FakeDisk()
     with pytest.raises(InvariantError):
-        Wal.open(FOLDER, NID, disk=disk)
+        open_wal(FOLDER, NID, disk=disk)
     opened(disk).close()
     with pytest.raises(StorageError, match="incarnation"):
-        Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION + 1, disk=disk)
+        open_wal(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION + 1, disk=disk)
 
 
 def test_entries_come_back_whole_over_many_segments():
@@ -89,7 +90,7 @@ def test_a_staged_group_is_written_by_the_caller():
         wal.mark_written(True)
     assert [entry.index for entry in wal.read(1, 6, 10_000)] == [1, 2, 3, 4, 5]
     disk.lose_power()
-    assert Wal.open(FOLDER, NID, disk=disk, segment_bytes=SEGMENT_BYTES)[1].last == 5
+    assert open_wal(FOLDER, NID, disk=disk, segment_bytes=SEGMENT_BYTES)[1].last == 5
 
 
 def test_a_group_that_needs_more_than_one_synced_write_is_not_staged():

@@ -342,7 +342,7 @@ CAUGHT_BY = {
     "_consensus.log.wal:Wal._write": syncs.seeds(
         test_nothing_of_a_failed_write_mixes_with_the_next, 60
     ),
-    "_consensus.log.wal:Wal._adopt": [
+    "_consensus.log.opening:_repair_end": [
         *syncs.seeds(test_a_segment_whose_name_was_not_durable_is_after_the_next_start, 20),
         *syncs.seeds(test_entries_left_in_the_page_cache_by_a_failed_sync_are_written_again, 30),
         *syncs.seeds(test_the_log_survives_a_power_loss_during_recovery, 12),
@@ -352,7 +352,12 @@ CAUGHT_BY = {
 
 @pytest.mark.from_source
 @pytest.mark.parametrize(
-    "function", [one for one in syncs.syncing("_consensus.log.wal:") if one != syncs.RENAMING]
+    "function",
+    [
+        one
+        for one in syncs.syncing("_consensus.log.wal:", "_consensus.log.opening:")
+        if one != syncs.RENAMING
+    ],
 )
 def test_no_sync_can_be_removed(function: str) -> None:
     syncs.check_needed(function, CAUGHT_BY[function])
