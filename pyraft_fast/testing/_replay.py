@@ -37,7 +37,7 @@ def replay_log(
 
     # After `Cluster.upgrade`, the log builds on a snapshot, `base`. Loading that is a generator,
     # which we must run to its end.
-    for _ in fresh.applier.load(entries.base.path) if entries.base.path else ():
+    for _ in fresh.replica.log.loading_steps(entries.base.path) if entries.base.path else ():
         continue
     for record in entries.records:
         fresh.applier.record(record)  # applies the entry

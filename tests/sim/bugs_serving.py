@@ -47,7 +47,7 @@ SESSIONS: Final[list[Bug]] = [
     bug(
         "sessions-lost-at-load",
         "loading a snapshot leaves out the sessions in it",
-        (f"{_APPLIER}_adopt", "self.sessions.replace(meta.sessions)", "pass"),
+        (f"{_APPLIER}adopt", "self.sessions.replace(meta.sessions)", "pass"),
         _OWN,
         seeds=40,
     ),

@@ -21,7 +21,6 @@ from pyraft_fast._ipc import pipe
 from pyraft_fast._native import _wire
 from pyraft_fast._raft import replication
 from pyraft_fast._raft.work import RaftConfig
-from pyraft_fast._server.apply import applier
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.features import subscriptions
 from pyraft_fast._server.dispatch import command_stats
@@ -150,7 +149,7 @@ def slow_loads(step_seconds: float) -> Iterator[tuple[object, str, Any]]:
     def later(self: Any, *arguments: Any) -> None:
         self._next_step = self._loop.call_later(step_seconds, step, self, *arguments)
 
-    yield applier, "ITEMS_PER_SLICE", 1
+    yield loader, "ITEMS_PER_SLICE", 1
     yield loader, "SLICE_SECONDS", -1.0
     yield loader.SnapshotLoader, "_step", later
 

@@ -1,6 +1,6 @@
 """The subsystem that makes the data from the log and snapshots, and snapshots from the data."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.acl.users import users_of
@@ -17,7 +17,7 @@ from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.checks import CheckSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
 from pyraft_fast._server.replica.subsystem import Context, Subsystem
-from pyraft_fast._server.snapshots.loader import SnapshotLoader
+from pyraft_fast._server.snapshots.loader import SnapshotLoader, load_in_steps
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._store.agreement import LEVEL_MIN
@@ -61,6 +61,7 @@ class LogSubsystem(Subsystem):
         self._host = host
         self._settings = context.settings
         self._state = state
+        self._disk = system.disk
         self._checks = checks
         self._link = context.link
         self._stall = agreement.stall
@@ -98,8 +99,12 @@ class LogSubsystem(Subsystem):
             on_taken=owner.snapshot_taken,
         )
         self.loader = SnapshotLoader(
-            loop, self.applier, state, system, owner.load_began, owner.load_ended
+            loop, self.loading_steps, state, system, owner.load_began, owner.load_ended
         )
+
+    def loading_steps(self, path: str) -> Iterator[None]:
+        """The steps that replace the data with the snapshot at `path`."""
+        return load_in_steps(path, self._host, self.applier, self._disk)
 
     def replay_with(self, applier: Applier) -> None:
         """Use the applier of a tool in place of our own."""

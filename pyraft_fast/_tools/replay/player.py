@@ -36,7 +36,9 @@ from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.snapshots.loader import load_in_steps
 from pyraft_fast._server.upgrades.programs import CannotApply, Functions
+from pyraft_fast._storage.disk import OS_DISK
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._store.targets import SYSTEM_TARGET
@@ -229,7 +231,8 @@ class Player(Engine):
 
         host = self._host
         progress("loading the backup", 0, 0)
-        for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
+        applier = self._set_up(RunningDigest(OFF, host.store))
+        for _ in load_in_steps(path, host, applier, OS_DISK):
             continue
 
         functions = Functions(host.worker_map)
@@ -269,7 +272,7 @@ class Player(Engine):
         applier = self._set_up(running_digest)
         path, index = start
         if path:
-            for _ in applier.load(path):  # it loads in steps, so that a node can serve in between
+            for _ in load_in_steps(path, self._host, applier, OS_DISK):
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")

@@ -304,7 +304,7 @@ class Server(Replica):
             applier=self.applier,
             saving=self.saving,
             loader=SnapshotLoader(
-                loop, self.applier, self.state, OS, self.load_began, self.load_ended
+                loop, self.applier.load, self.state, OS, self.load_began, self.load_ended
             ),
         )
         availability = SimpleNamespace(begin_load=self.state.begin_load, update_loading=idle)

@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 
 from pyraft_fast._runtime import forked_child
-from pyraft_fast._server.apply import applier as apply
 from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import loader, snapshot
 from pyraft_fast._storage.disk import OS_DISK
@@ -135,5 +134,5 @@ def small_slices(patch: pytest.MonkeyPatch, rng: Random) -> Callable[[], float]:
     patch.setattr(turn, "SLICE_SECONDS", rng.choice([0.0, 0.01]))
     patch.setattr(loader, "SLICE_SECONDS", turn.SLICE_SECONDS)
     patch.setattr(turn, "TAKE_BYTES", rng.choice([1, 300, 1 << 20]))
-    patch.setattr(apply, "ITEMS_PER_SLICE", rng.choice([1, 1, 3, 1000]))
+    patch.setattr(loader, "ITEMS_PER_SLICE", rng.choice([1, 1, 3, 1000]))
     return monotonic

@@ -175,8 +175,8 @@ def test_large_values_are_loaded_in_as_many_slices(tmp_path: Path) -> None:
             node.engine.calls.submit(["SET", f"k{number}", 100_000 * "x"]).get(5)
         client.ask(*[f"SET s{number} x" for number in range(100)])
         path = node.engine.requests.checkpoint().get(20)
-        applier = node.engine.thread.service.replica.log.applier
-        steps = node.in_loop(lambda: len(list(applier.load(path))))
+        subsystem = node.engine.thread.service.replica.log
+        steps = node.in_loop(lambda: len(list(subsystem.loading_steps(path))))
         assert steps == 6, "one for each large value, and one for all small ones"
         assert client.ask("STRLEN k4", "GET s99") == [100_000, "x"]
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._native import _entry
-from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.replica import log as log_subsystem
 from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot, write_snapshot
@@ -43,10 +43,9 @@ def file(tmp_path: Path) -> str:
 def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
     """Make loads yield slice after slice, and not finish until the returned event is set."""
     event = threading.Event()
-    load = Applier.load
 
-    def slow(applier: Applier, path: str) -> Iterator[None]:
-        slices = load(applier, path)
+    def slow(*arguments: Any) -> Iterator[None]:
+        slices = loader.load_in_steps(*arguments)
         next(slices)
         while not event.wait(0.001):
             yield
@@ -54,7 +53,7 @@ def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
 
     monkeypatch.setattr(loader, "SLICE_SECONDS", 0.0)
     monkeypatch.setattr(turn, "SLICE_SECONDS", 60.0)  # one drain reaches the snapshot, however slow
-    monkeypatch.setattr(Applier, "load", slow)
+    monkeypatch.setattr(log_subsystem, "load_in_steps", slow)
     return event
 
 

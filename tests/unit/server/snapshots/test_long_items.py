@@ -7,7 +7,8 @@ import pytest
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._keyspace import digest
-from pyraft_fast._server.apply import applier as apply
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.snapshots import loader
 from pyraft_fast._storage import snapshot
 from pyraft_fast._store import codes
 from pyraft_fast._store.store import Store
@@ -35,7 +36,7 @@ def short(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(thresholds, "decoded_bytes_max", 1000)
     monkeypatch.setattr(thresholds, "decode_step_elements", STEP)
     monkeypatch.setattr(thresholds, "thaw_step_elements", STEP)
-    monkeypatch.setattr(apply, "LENGTH_PER_SLICE", STEP)
+    monkeypatch.setattr(loader, "LENGTH_PER_SLICE", STEP)
 
 
 def steps_of(node: FakeNode, path: str) -> list[int]:
@@ -43,7 +44,7 @@ def steps_of(node: FakeNode, path: str) -> list[int]:
     found: list[int] = []
 
     def load() -> None:
-        for _ in service(node).replica.log.applier.load(path):
+        for _ in service(node).replica.log.loading_steps(path):
             found.append(len(node.data))
 
     node.in_loop(load)
@@ -71,7 +72,7 @@ def test_a_long_value_takes_many_steps_and_comes_back(
     path = str(tmp_path / "x.dat")
     snapshot.write_snapshot(path, META._replace(keys=3), store.dump_items())
     with running(tmp_path / "n", first_level_log()) as node:
-        monkeypatch.setattr(apply.Applier, "_adopt", lambda self, meta: None)
+        monkeypatch.setattr(Applier, "adopt", lambda self, meta: None)
         counts = steps_of(node, path)
         assert len(counts) >= LONG // STEP
         assert counts == sorted(counts), "keys come in order"
