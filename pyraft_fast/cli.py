@@ -29,6 +29,7 @@ lazy from pyraft_fast._config.flags import (
 )
 lazy from pyraft_fast._node.arguments import own_arguments
 lazy from pyraft_fast._node.command_line import parse_default_args
+lazy from pyraft_fast._node.from_flags import node_of
 lazy from pyraft_fast._server.groups.launcher import launch
 lazy from pyraft_fast._server.process import log_output, standalone
 lazy from pyraft_fast._server.process.check import report
@@ -39,7 +40,6 @@ lazy from pyraft_fast._tools.console import dev, state, status
 lazy from pyraft_fast._tools.data import backup, importer, log, purge, rebalance, restore
 lazy from pyraft_fast._tools.replay.command import run as run_replay
 lazy from pyraft_fast._tools.sql.command import run as run_sql
-lazy from pyraft_fast.raft import node_of
 
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
 USAGE = """\

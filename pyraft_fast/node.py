@@ -8,6 +8,8 @@ node; `request` reports that as an error instead of hanging.
 Run a node in a `with` or `async with` block, or call `start`, and later `shutdown` and `join`.
 While it runs, only write handlers may change `data`, and they must do the same on every node.
 A machine is a class whose fields are replicated, and whose marked methods are commands.
+
+The base classes in `_node` have the methods that start and stop a node, and `DataView` has `data`.
 """
 
 import json
@@ -15,10 +17,10 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable
-from functools import partial, update_wrapper
+from functools import partial
 from itertools import takewhile
 from random import Random
-from typing import Any, Concatenate
+from typing import Any
 
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.methods import MachineCalls, OrderedSender, Waiting
@@ -30,24 +32,23 @@ from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.acl.scope import run_checked
 from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin.config import change_settings, show_settings
-from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.handlers import numbers
 from pyraft_fast._commands.handlers.calls import HandlerRun
 from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._config.address import address_of, parse_address
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._node.context_manager import NodeContextManager
 from pyraft_fast._node.optional_parts import with_optional_parts
 from pyraft_fast._node.peer import Peer
+from pyraft_fast._node.sending import Sending
+from pyraft_fast._node.signature import arguments_of
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.restore import import_if_free, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast._store.codes import DATABASE, KEYLESS
-from pyraft_fast._store.mistakes import BYTES_AS_REPR, TUPLE_ARGUMENT, InnerWrite
-from pyraft_fast._store.targets import table_offset_of
+from pyraft_fast._store.mistakes import InnerWrite
 from pyraft_fast.errors import (
     ConfigError,
     CrossSlot,
@@ -64,30 +65,16 @@ from pyraft_fast.machines._changes import Changes, Condition, until
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._feed.feed import Position, read_position
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.read_level import ReadLevel, parse_level
+from pyraft_fast.read_level import parse_level
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 REQUEST_SECONDS = 10.0  # pyraft's timeout; the engine answers much sooner
-MISLEADING_TYPES = frozenset({int, float, tuple, bytes})  # as arguments of `request`
-# These commands apply `str` to their arguments.
-TEXT_COMMANDS = frozenset({"xadd", "publish", "spublish", "eval", "evalsha", "fcall"})
 LEVELS_KEPT = 16  # results of `reading` and `retrying`
 
 
-def _arguments_of[**P](
-    source: Callable[P, object],
-) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, P], None]]:
-    """Give a constructor the signature of `source`, for help(), editors and type checkers."""
-
-    def give(function: Callable[..., None]) -> Callable[Concatenate[Any, P], None]:
-        return update_wrapper(function, source.__init__, assigned=(), updated=())
-
-    return give
-
-
-class RaftNode(NodeContextManager):
+class RaftNode(Sending):
     """One member of a replicated state machine.
 
     `nid` names the node (1 to 128 printable bytes). `addr` is the "ip:port" at which others reach
@@ -99,7 +86,7 @@ class RaftNode(NodeContextManager):
     node that you have created yourself, set `is_shared = True` first.
     """
 
-    @_arguments_of(Settings)
+    @arguments_of(Settings)
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         settings = self.settings = with_optional_parts(Settings(*args, **kwargs))
         self.nid = settings.nid
@@ -138,87 +125,7 @@ class RaftNode(NodeContextManager):
             self.machines.add(TaskLock)
             self.engine.report_events_to(self._supervisor.wake)
 
-    # State
-
-    @property
-    def index(self) -> int:
-        """Index of the last applied log entry."""
-        return self.engine.status.applied_index
-
-    @property
-    def commit_index(self) -> int:
-        """The same as `index`. The leader may have committed later entries."""
-        return self.engine.status.applied_index
-
-    @property
-    def last_checkpoint(self) -> int:
-        """Index of the newest snapshot (0: none yet)."""
-        return self.engine.status.snapshot_index
-
-    @property
-    def peers(self) -> dict[str, Peer]:
-        """The other members by id; a copy."""
-        return self.get_peers()
-
-    @property
-    def random(self) -> Random:
-        """A random generator for handlers. For a given command it is the same on every node.
-
-        Its numbers can be predicted, so do not use it for secrets. For an id, write
-        `uuid.UUID(int=node.random.getrandbits(128), version=4)`.
-        """
-        return self.engine.thread.random
-
-    def get_peers(self) -> dict[str, Peer]:
-        """The other members by id. The information may be up to a second old."""
-        info = self.engine.status.cluster_info()
-        peers: dict[str, Peer] = {}
-        for member in info.get("members", []):
-            nid = str(member["nid"])
-            if nid == self.nid:
-                continue
-            peers[nid] = Peer(
-                nid,
-                str(member["addr"]),
-                state="l" if nid == info.get("leader_nid") else "f",
-                term=int(info.get("term", 0)),
-                index=int(member.get("match", 0)),
-            )
-        return peers
-
-    def get_pending_time(self) -> float | None:
-        """Seconds since the leader last heard from its slowest member, or None on other nodes.
-
-        Members that have never answered are ignored.
-        """
-        if self.state != "l":
-            return None
-        members = self.engine.status.cluster_info().get("members", [])
-        waits = [int(member.get("contact_ms", 0)) for member in members]
-        return max([0, *waits]) / 1000
-
-    def get_handler(self, name: str, worker_offset: int = 0) -> Any:
-        """The table entry of a command, or None; raises KeyError for an unknown offset."""
-        return self.worker_map[worker_offset].get_handler(name.lower())
-
-    def get_handler_func(self, name: str, worker_offset: int = 0) -> Callable[..., Any] | None:
-        """The function of a command, or None."""
-        entry = self.get_handler(name, worker_offset)
-        if entry is None:
-            return None
-        function: Callable[..., Any] = entry[0] if isinstance(entry, (list, tuple)) else entry
-        if self.store.tracker.runs_handler():  # elsewhere it may be meant for a table
-            function = numbers.checked(name, function)
-            router = self.command_gate.router
-            if router is not None and name.lower() in SPECS:
-                function = partial(router.run_function, SPECS[name.lower()], function)
-            scope = self.command_gate.scope
-            spec = scope and self.worker_map[worker_offset].table.resolve(name)
-            if spec is not None:
-                function = partial(run_checked, self, scope, spec, function)
-        return function
-
-    # Machines
+    # Calls to machines
 
     def __getitem__[M: Machine](self, machine: type[M]) -> type[M]:
         """The commands of a machine: `await node[Orders].add("a", "pen", 3)`.
@@ -275,52 +182,85 @@ class RaftNode(NodeContextManager):
         """
         return OrderedSender(self._find, self._ask)
 
-    # Routes hold on to these three, and a test cluster may replace what they use later.
+    # Commands and handlers
 
-    def _find(self, machine: type[Machine]) -> Machine:
-        self._check_group(machine)
-        return self.machines.find(machine)
+    def call(self, *words: object) -> Any:
+        """Run a command with the words that a client would send, and raise any error.
 
-    def _ask(
-        self,
-        words: list[Any],
-        blocks: bool = False,
-        level: ReadLevel | None = None,
-        timeout: float | None = None,
-    ) -> Future:
-        if timeout is not None and self._is_left_to_server():
-            timeout = None  # no retry could help
-        return self._sender.ask(words, blocks, level, timeout)
+        In a handler, a built-in command runs at once, as with `redis.call` in a script. Elsewhere
+        this waits for the answer, like `request`. OK is True, and scores are floats. An element
+        of a list, or a value of a hash, may be a record: a list, tuple or dict, which is copied.
 
-    def _retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
-        if self._is_left_to_server():  # no retry could help
-            return self.engine.calls.submit(words)
-        return self._sender.retry(words, blocks, timeout)
+        Strings come back as `str`, even if you have stored bytes. To get those, use
+        `reply.encode("utf-8", "surrogateescape")`.
+        """
+        reply = self.store.tracker.call(HandlerRun, self, words)
+        if reply is not NotImplemented:
+            return reply
+        command = CommandCall(words)
+        return command.take(self.propose(command.words))
 
-    def _is_in_later_group(self) -> bool:
-        """Whether the log, or else `--group`, puts this node in a group other than 0."""
-        router = self.command_gate.router
-        state = None if router is None else router.state
-        return bool(self.settings.group_number if state is None else state.number)
+    def request(self, *cmd: Any, strict: bool = False) -> Any:
+        """Run a command and wait for its value.
 
-    def _check_group(self, machine: type[Machine]) -> None:
-        if self._is_in_later_group():
-            name = "them" if machine is Machine else machine.__name__
-            raise ConfigError(
-                f"machines run only in group 0, so call {name} through a Client, or "
-                "only on the nodes of that group"
+        An error is returned as a falsy value, or raised if `strict` is set. Unlike `call`, this
+        keeps the types of its arguments, so keys, fields and members must be `str`. A write that
+        a handler sends always raises.
+        """
+        try:
+            return self.propose(cmd)
+        except RaftException as error:
+            if strict or (isinstance(error, InnerWrite) and self.engine.calls.in_handler()):
+                raise
+            is_about_keys = isinstance(error, CrossSlot) or (
+                isinstance(error, NoPerm) and self.command_gate.scope is not None
             )
+            if is_about_keys and self.store.tracker.runs_handler():
+                raise  # as a falsy value, it would pass for a missing key
+            is_value = not self.engine.thread.in_loop() or self.store.behaviour.guards_handlers
+            return own(error, is_value)
 
-    def _read_machine(
-        self, machine: type[Machine], name: str, function: Callable[[], object]
-    ) -> PendingRead:
-        """Check each read of a feed or a condition, since a new node learns its group late."""
+    def request_async(self, *cmd: Any) -> Future:
+        """Run a command; the Future can be waited for, awaited, or given a callback."""
+        self._check_types(cmd, 0)
+        return self.engine.calls.submit(cmd)
 
-        def checked() -> object:
-            self._check_group(machine)
-            return function()
+    def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
+        """Run a command through the log or as a read, depending on its flags.
 
-        return self.engine.calls.read(name, checked)
+        Returns its value or raises its error. With `async_run`, returns a Future instead.
+        """
+        self._check_types(cmd, worker_offset)
+        future = self.engine.calls.submit(cmd, worker_offset, not async_run)
+        return future if async_run else future.get(REQUEST_SECONDS)
+
+    @property
+    def random(self) -> Random:
+        """A random generator for handlers. For a given command it is the same on every node.
+
+        Its numbers can be predicted, so do not use it for secrets. For an id, write
+        `uuid.UUID(int=node.random.getrandbits(128), version=4)`.
+        """
+        return self.engine.thread.random
+
+    def get_handler_func(self, name: str, worker_offset: int = 0) -> Callable[..., Any] | None:
+        """The function of a command, or None."""
+        entry = self.get_handler(name, worker_offset)
+        if entry is None:
+            return None
+        function: Callable[..., Any] = entry[0] if isinstance(entry, (list, tuple)) else entry
+        if self.store.tracker.runs_handler():  # elsewhere it may be meant for a table
+            function = numbers.checked(name, function)
+            router = self.command_gate.router
+            if router is not None and name.lower() in SPECS:
+                function = partial(router.run_function, SPECS[name.lower()], function)
+            scope = self.command_gate.scope
+            spec = scope and self.worker_map[worker_offset].table.resolve(name)
+            if spec is not None:
+                function = partial(run_checked, self, scope, spec, function)
+        return function
+
+    # Waiting
 
     def changes[M: Machine](
         self,
@@ -372,6 +312,62 @@ class RaftNode(NodeContextManager):
         """
         return self.engine.calls.catch_up()
 
+    # Managing the node and its cluster
+
+    @property
+    def index(self) -> int:
+        """Index of the last applied log entry."""
+        return self.engine.status.applied_index
+
+    @property
+    def peers(self) -> dict[str, Peer]:
+        """The other members by id; a copy."""
+        return self.get_peers()
+
+    def add_node(self, nid: str, addr: str) -> bool:
+        """Add a running node that is waiting to join. Returns False if that is refused."""
+        return self._change_members("add", nid, addr)
+
+    def del_node(self, nid: str) -> bool:
+        """Remove a member permanently. Returns False if that is refused."""
+        return self._change_members("remove", nid, "")
+
+    def _change_members(self, op: str, nid: str, addr: str) -> bool:
+        try:
+            self.engine.requests.change(op, nid, addr).get(REQUEST_SECONDS)
+        except RaftException as error:
+            self.log_warn(f"{op} {nid} refused: {error}")
+            return False
+        return True
+
+    def request_transfer(self, nid: str = "") -> Future:
+        """Transfer leadership to `nid`, or by default to the most up-to-date voter."""
+        return self.engine.requests.transfer(nid)
+
+    def checkpoint(self, filename: str | None = None) -> str:
+        """Write a snapshot now and return its path. If `filename` is given, put a copy there."""
+        return str(self.engine.requests.checkpoint(filename).get())
+
+    def read_log(self, start: int | None, end: int | None) -> Future:
+        """Fetch the applied entries from `start` up to but excluding `end`, as plain dicts.
+
+        A separate thread reads the files, and returns at most LOG_ITEMS_MAX items.
+
+        Each has `index`, `term`, `ts` (Unix time), `worker_offset` and `cmd` (its words). The
+        cluster's own commands are included.
+        """
+        last = self.engine.status.applied_index
+        until = last + 1 if end is None else min(end, last + 1)
+        return read_later(self.settings.folder, self.nid, start or 0, until)
+
+    def config_get(self) -> dict[str, str]:
+        """The settings that CONFIG GET shows."""
+        return show_settings(self.settings, self.command_gate.router is not None)
+
+    def config_set(self, name: str, value: str) -> None:
+        """Change a setting at run time. Raises CommandError if it cannot be changed."""
+        change_settings(self.settings, {name: value})
+
     # For ports of the program's own
 
     def login(self, name: str = "default", password: str = "", *, client: str = "") -> Login:
@@ -401,204 +397,6 @@ class RaftNode(NodeContextManager):
         refusal = refuse_stranger(self.settings, users_of(self.store).lets_in, peer, local)
         if refusal is not None:
             raise refusal
-
-    # Requests
-
-    def call(self, *words: object) -> Any:
-        """Run a command with the words that a client would send, and raise any error.
-
-        In a handler, a built-in command runs at once, as with `redis.call` in a script. Elsewhere
-        this waits for the answer, like `request`. OK is True, and scores are floats. An element
-        of a list, or a value of a hash, may be a record: a list, tuple or dict, which is copied.
-
-        Strings come back as `str`, even if you have stored bytes. To get those, use
-        `reply.encode("utf-8", "surrogateescape")`.
-        """
-        reply = self.store.tracker.call(HandlerRun, self, words)
-        if reply is not NotImplemented:
-            return reply
-        command = CommandCall(words)
-        return command.take(self.propose(command.words))
-
-    def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
-        """Run a command through the log or as a read, depending on its flags.
-
-        Returns its value or raises its error. With `async_run`, returns a Future instead.
-        """
-        self._check_types(cmd, worker_offset)
-        future = self.engine.calls.submit(cmd, worker_offset, not async_run)
-        return future if async_run else future.get(REQUEST_SECONDS)
-
-    def request(self, *cmd: Any, strict: bool = False) -> Any:
-        """Run a command and wait for its value.
-
-        An error is returned as a falsy value, or raised if `strict` is set. Unlike `call`, this
-        keeps the types of its arguments, so keys, fields and members must be `str`. A write that
-        a handler sends always raises.
-        """
-        try:
-            return self.propose(cmd)
-        except RaftException as error:
-            if strict or (isinstance(error, InnerWrite) and self.engine.calls.in_handler()):
-                raise
-            is_about_keys = isinstance(error, CrossSlot) or (
-                isinstance(error, NoPerm) and self.command_gate.scope is not None
-            )
-            if is_about_keys and self.store.tracker.runs_handler():
-                raise  # as a falsy value, it would pass for a missing key
-            is_value = not self.engine.thread.in_loop() or self.store.behaviour.guards_handlers
-            return own(error, is_value)
-
-    def request_async(self, *cmd: Any) -> Future:
-        """Run a command; the Future can be waited for, awaited, or given a callback."""
-        self._check_types(cmd, 0)
-        return self.engine.calls.submit(cmd)
-
-    def _check_types(self, words: Any, target: int) -> None:
-        """Refuse numbers as names, bytes as text, and tuples, which the log makes lists."""
-        if not isinstance(words, (list, tuple)) or MISLEADING_TYPES.isdisjoint(map(type, words)):
-            return
-        worker = self.worker_map.get(table_offset_of(target))
-        name = str(words[0]).lower()
-        if worker is None or name in self.machines.methods:  # a machine restores declared types
-            return
-        spec = worker.table.resolve(name)
-        check = numbers.check_of(name)
-        if spec is None:
-            return
-        if check is not None and check.function is spec.function:
-            check.check(self, words)
-            if name in TEXT_COMMANDS and bytes in map(type, words):
-                self.store.databases.warnings.refuse(None, TypeError, BYTES_AS_REPR, name)
-        if spec.write and tuple in map(type, words):
-            position = [*map(type, words)].index(tuple)
-            self.store.databases.warnings.refuse(name, TypeError, TUPLE_ARGUMENT, position)
-
-    def request_change(self, op: str, nid: str, addr: str = "") -> Future:
-        """Change the membership: op is add, observe, remove, promote, demote or address."""
-        return self.engine.requests.change(op, nid, addr)
-
-    def request_transfer(self, nid: str = "") -> Future:
-        """Transfer leadership to `nid`, or by default to the most up-to-date voter."""
-        return self.engine.requests.transfer(nid)
-
-    def request_status(self) -> Future:
-        """Fetch the current consensus state as a dict. `info_fields` may be a second old."""
-        return self.engine.requests.status()
-
-    def request_snapshot(self) -> Future:
-        """Write a snapshot; the value is True."""
-        asked = Future(("checkpoint",))
-        self.engine.requests.checkpoint().add_done_callback(
-            lambda done: asked.set(done.value if isinstance(done.value, BaseException) else True)
-        )
-        return asked
-
-    def request_backup(self) -> Future:
-        """Start a backup of the current data for a client to download. The value is its name."""
-        return self.engine.requests.begin_backup()
-
-    def request_backup_piece(self, name: str, offset: int) -> Future:
-        """Fetch a backup's length (-1 while it is being written) and the bytes at `offset`."""
-        return self.engine.requests.read_backup(name, offset)
-
-    def add_node(self, nid: str, addr: str) -> bool:
-        """Add a running node that is waiting to join. Returns False if that is refused."""
-        return self._change_members("add", nid, addr)
-
-    def del_node(self, nid: str) -> bool:
-        """Remove a member permanently. Returns False if that is refused."""
-        return self._change_members("remove", nid, "")
-
-    def _change_members(self, op: str, nid: str, addr: str) -> bool:
-        try:
-            self.engine.requests.change(op, nid, addr).get(REQUEST_SECONDS)
-        except RaftException as error:
-            self.log_warn(f"{op} {nid} refused: {error}")
-            return False
-        return True
-
-    def regist_worker(self, offset: int, worker: Worker) -> None:
-        """Serve another handler table on port + `offset`, or on the worker's own address.
-
-        Raises ConfigError if the offset is taken or less than 2.
-        """
-        if offset in self.worker_map or offset == 1 or offset < 0:
-            raise ConfigError(f"worker offset {offset} is taken (1 is the port between nodes)")
-        worker.worker_offset = offset
-        self.worker_map[offset] = worker
-        worker.init_node(self)
-        if self.engine.thread.running:
-            worker.start(self)
-
-    register_worker = regist_worker
-
-    # Snapshots and the log
-
-    def load(self, filename: str) -> bool:
-        """Create a new cluster from this snapshot (ours or pyraft's) at the next `start()`.
-
-        Returns False if the node already has files, such as those from `restore`, which it then
-        keeps using. Raises StorageError if the snapshot cannot be read.
-
-        If pyraft's log lies beside its snapshot, the later writes in it run too.
-        """
-        if self.engine.thread.running or self.engine.calls.remote is not None:
-            raise StartError("load() must be called before start()")
-        self._loaded = locate(filename, self.settings)
-        fingerprint = import_if_free(self._loaded, self.settings)
-        self._is_load_postponed = fingerprint is None
-        if fingerprint is None:
-            return True
-        self.settings.load = fingerprint
-        if not self.settings.load:
-            self.log_warn(
-                f"this node has files in {self.settings.folder} and continues with them; "
-                f"{filename} is not loaded. To start over from it, stop all nodes and move their "
-                "folders away"
-            )
-        return bool(self.settings.load)
-
-    def checkpoint(self, filename: str | None = None) -> str:
-        """Write a snapshot now and return its path. If `filename` is given, put a copy there."""
-        return str(self.engine.requests.checkpoint(filename).get())
-
-    def get_snapshot(self) -> str:
-        """All data as one JSON string, for inspection."""
-        with self.data_lock:
-            items = takewhile(lambda item: item[1] != DATABASE, self.store.dump_items())
-            plain = {str(key): value for key, code, value, _ in items if code not in KEYLESS}
-        return json.dumps(plain, default=repr)
-
-    def read_log(self, start: int | None, end: int | None) -> Future:
-        """Fetch the applied entries from `start` up to but excluding `end`, as plain dicts.
-
-        A separate thread reads the files, and returns at most LOG_ITEMS_MAX items.
-
-        Each has `index`, `term`, `ts` (Unix time), `worker_offset` and `cmd` (its words). The
-        cluster's own commands are included.
-        """
-        last = self.engine.status.applied_index
-        until = last + 1 if end is None else min(end, last + 1)
-        return read_later(self.settings.folder, self.nid, start or 0, until)
-
-    # Settings and status, for CONFIG and INFO
-
-    def info_fields(self) -> dict[str, Any]:
-        """The fields that INFO shows."""
-        return self.engine.status.fetch_info()
-
-    def reset_stats(self) -> None:
-        """Zero the counters that INFO shows."""
-        self.engine.status.reset_stats()
-
-    def config_get(self) -> dict[str, str]:
-        """The settings that CONFIG GET shows."""
-        return show_settings(self.settings, self.command_gate.router is not None)
-
-    def config_set(self, name: str, value: str) -> None:
-        """Change a setting at run time. Raises CommandError if it cannot be changed."""
-        change_settings(self.settings, {name: value})
 
     # Callbacks: override them, or put functions into the handler table
 
@@ -641,3 +439,93 @@ class RaftNode(NodeContextManager):
     def _call_back(self, name: str) -> None:
         for function in self.worker.callbacks(name):
             function(self)
+
+    # For programs that were written for pyraft
+
+    @property
+    def commit_index(self) -> int:
+        """The same as `index`. The leader may have committed later entries."""
+        return self.engine.status.applied_index
+
+    @property
+    def last_checkpoint(self) -> int:
+        """Index of the newest snapshot (0: none yet)."""
+        return self.engine.status.snapshot_index
+
+    def get_peers(self) -> dict[str, Peer]:
+        """The other members by id. The information may be up to a second old."""
+        info = self.engine.status.cluster_info()
+        peers: dict[str, Peer] = {}
+        for member in info.get("members", []):
+            nid = str(member["nid"])
+            if nid == self.nid:
+                continue
+            peers[nid] = Peer(
+                nid,
+                str(member["addr"]),
+                state="l" if nid == info.get("leader_nid") else "f",
+                term=int(info.get("term", 0)),
+                index=int(member.get("match", 0)),
+            )
+        return peers
+
+    def get_pending_time(self) -> float | None:
+        """Seconds since the leader last heard from its slowest member, or None on other nodes.
+
+        Members that have never answered are ignored.
+        """
+        if self.state != "l":
+            return None
+        members = self.engine.status.cluster_info().get("members", [])
+        waits = [int(member.get("contact_ms", 0)) for member in members]
+        return max([0, *waits]) / 1000
+
+    def get_handler(self, name: str, worker_offset: int = 0) -> Any:
+        """The table entry of a command, or None; raises KeyError for an unknown offset."""
+        return self.worker_map[worker_offset].get_handler(name.lower())
+
+    def get_snapshot(self) -> str:
+        """All data as one JSON string, for inspection."""
+        with self.data_lock:
+            items = takewhile(lambda item: item[1] != DATABASE, self.store.dump_items())
+            plain = {str(key): value for key, code, value, _ in items if code not in KEYLESS}
+        return json.dumps(plain, default=repr)
+
+    def load(self, filename: str) -> bool:
+        """Create a new cluster from this snapshot (ours or pyraft's) at the next `start()`.
+
+        Returns False if the node already has files, such as those from `restore`, which it then
+        keeps using. Raises StorageError if the snapshot cannot be read.
+
+        If pyraft's log lies beside its snapshot, the later writes in it run too.
+        """
+        if self.engine.thread.running or self.engine.calls.remote is not None:
+            raise StartError("load() must be called before start()")
+        self._loaded = locate(filename, self.settings)
+        fingerprint = import_if_free(self._loaded, self.settings)
+        self._is_load_postponed = fingerprint is None
+        if fingerprint is None:
+            return True
+        self.settings.load = fingerprint
+        if not self.settings.load:
+            self.log_warn(
+                f"this node has files in {self.settings.folder} and continues with them; "
+                f"{filename} is not loaded. To start over from it, stop all nodes and move their "
+                "folders away"
+            )
+        return bool(self.settings.load)
+
+    def regist_worker(self, offset: int, worker: Worker) -> None:
+        """Serve another handler table on port + `offset`, or on the worker's own address.
+
+        Raises ConfigError if the offset is taken or less than 2.
+        """
+        if offset in self.worker_map or offset == 1 or offset < 0:
+            raise ConfigError(f"worker offset {offset} is taken (1 is the port between nodes)")
+        worker.worker_offset = offset
+        self.worker_map[offset] = worker
+        worker.init_node(self)
+        if self.engine.thread.running:
+            worker.start(self)
+
+    register_worker = regist_worker

@@ -31,10 +31,7 @@ SECTION = re.compile(r"(?m)^(?=## )")
 OPTIONS: dict[str, dict[str, object]] = {
     "pyraft_fast.RaftNode": {
         "inherited_members": True, "merge_init_into_class": False, "show_bases": False,
-        "filters": [
-            "!^_", "^__getitem__$", "!^request_(change|status|snapshot|backup)",
-            "!^(fail|shutdown_from_log|info_fields|reset_stats)$",
-        ],
+        "filters": ["!^_", "^__getitem__$", "!^(fail|shutdown_from_log)$"],
     },
     "pyraft_fast.Future": {"members": ["get", "done", "add_done_callback"]},
     "pyraft_fast.Index": {

@@ -894,6 +894,12 @@ class Settings:
     def report_changes_to(self, on_change: Callable[[], None]) -> None:
         self.on_change = on_change
 
+    def record_origin(self, file: str, redis_files: dict[str, str], redis_refusal: str) -> None:
+        """Note the file that the settings came from, if any, and what is known of Redis' data."""
+        self.config_file = os.path.abspath(file) if file else ""
+        self.redis_files = redis_files
+        self.redis_refusal = redis_refusal
+
     def _check_together(self) -> None:
         """Raise ConfigError for values that are valid by themselves, but do not fit together."""
         if len(self.others) > MEMBERS_MAX:

@@ -1,9 +1,11 @@
-"""The parts of the public class `RaftNode` that start and stop it, and some small helpers.
+"""The parts of the public class `RaftNode` that start it, stop it and send its calls.
 
 A node lives inside a user's program: a script, an asyncio application or a web server. However that
 program ends, the node should shut down cleanly, and a failure should show in the exit status.
 
-    Lifecycle ─► NodeContextManager ─► RaftNode (in `node.py`) ─► DeferredNode    (base class first)
+Each of these classes is the base of the next:
+
+    Lifecycle ─► NodeContextManager ─► Sending ─► RaftNode (in `node.py`) ─► DeferredNode
 
 The work is done by the node's engine (`_server.process.engine`). If the workers of a web server
 share a node, only one process starts its engine (`_server.shared_node`).

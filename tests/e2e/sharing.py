@@ -142,4 +142,4 @@ def server(tmp_path: Path) -> Iterator[Server]:
 
 
 def owner_of(node: Node) -> int:
-    return int(node.info_fields()["process_id"])
+    return int(node.engine.status.fetch_info()["process_id"])

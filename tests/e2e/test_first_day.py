@@ -97,7 +97,7 @@ def test_a_callback_that_is_a_coroutine_function_is_reported(
 ) -> None:
     node = make(Asked)
     node.start()
-    eventually(lambda: node.info_fields()["callbacks_failed"] == 1)
+    eventually(lambda: node.engine.status.fetch_info()["callbacks_failed"] == 1)
     assert "callback on_start failed" in caplog.text
     assert "it is a coroutine function, and nothing runs that here" in caplog.text
     assert not hasattr(node, "begun")

@@ -138,7 +138,7 @@ def test_a_program_calls_add_node_and_del_node(tmp_path: Path) -> None:
         assert one.add_node("2", two.addr) is False, "it does not run yet"
         two.start()
         assert one.add_node("2", two.addr) is True
-        eventually(lambda: one.info_fields()["voters"] == ["1", "2"])
+        eventually(lambda: one.engine.status.fetch_info()["voters"] == ["1", "2"])
         assert two.request("get", "key") == "value"
         assert list(one.peers) == ["2"]
         assert one.del_node("nobody") is False

@@ -75,7 +75,7 @@ def pair(make: Maker) -> tuple[RaftNode, RaftNode]:
     one.start()
     two.start()
     for node in (one, two):
-        eventually(lambda n=node: n.info_fields().get("voters") == ["1", "2"])
+        eventually(lambda n=node: n.engine.status.fetch_info().get("voters") == ["1", "2"])
     return one, two
 
 
@@ -132,9 +132,9 @@ def test_a_node_outlives_the_thread_that_started_it(make: Maker) -> None:
     thread.start()
     thread.join(60)
     assert node.request("set", "key", "value") is True
-    before = node.info_fields()["consensus_restarts"]
+    before = node.engine.status.fetch_info()["consensus_restarts"]
     assert node.request("get", "key") == "value"
-    assert node.info_fields()["consensus_restarts"] == before == 0
+    assert node.engine.status.fetch_info()["consensus_restarts"] == before == 0
 
 
 def test_two_nodes_of_one_process_are_strangers(make: Maker) -> None:
@@ -320,20 +320,22 @@ def test_callbacks_of_a_subclass_and_one_that_raises(
     one.start()
     two.start()
     for node in (one, two):
-        eventually(lambda n=node: n.info_fields().get("voters") == ["1", "2"])
+        eventually(lambda n=node: n.engine.status.fetch_info().get("voters") == ["1", "2"])
     assert one.state == "l"
     eventually(lambda: tabled == ["first", "2nd"])
     eventually(lambda: "leader l" in one.told)  # type: ignore[attr-defined]
     assert one.told.index("start") == 0  # type: ignore[attr-defined]
     eventually(lambda: "callback on_leader failed" in caplog.text)
-    eventually(lambda: not two.info_fields()["unready"])  # a new node cannot take over at once
+    eventually(
+        lambda: not two.engine.status.fetch_info()["unready"]
+    )  # a new node cannot take over at once
     one.request_transfer("2").get(5)
     eventually(lambda: two.state == "l" and one.state == "f")
     eventually(lambda: "leader l" in two.told)  # type: ignore[attr-defined]
     eventually(lambda: one.told[-2:] == ["lost f", "follower f"])  # type: ignore[attr-defined]
     assert "membership" in one.told  # type: ignore[attr-defined]
     assert one.request("set", "key", "value") is True
-    assert one.info_fields()["callbacks_failed"] == 1
+    assert one.engine.status.fetch_info()["callbacks_failed"] == 1
 
 
 # What a node shows

@@ -54,8 +54,10 @@ LAYERS: dict[str, set[str]] = {
     "_node.optional_parts": {"_config", "_server.tasks", "_server.zookeeper"},
     "_node.command_line": {"_commands", "_config", "_config.files", "_node", "_server.groups"},
     "_node.deferred": {"node"},
-    "raft": {"_commands", "_config", "_node.command_line", "_node.deferred", "_storage", "common"}
-    | {"_node", "machines", "node", "protocol"},
+    "_node.from_flags": {"_commands", "_config", "_node", "_node.command_line", "_storage"}
+    | {"machines", "node"},
+    "raft": {"_commands", "_config", "_node.command_line", "_node.deferred", "_node.from_flags"}
+    | {"_node", "common", "machines", "node", "protocol"},
     "log": {"_storage"},
     "resp": {"protocol"},
     "storage": {"_storage"},
@@ -75,8 +77,8 @@ LAYERS: dict[str, set[str]] = {
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},
-    "cli": {"_config", "_node.command_line", "_server", "_server.groups", "_storage", "raft"}
-    | {"_node"}
+    "cli": {"_config", "_node.command_line", "_server", "_server.groups", "_storage"}
+    | {"_node", "_node.from_flags"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")}
     | {"_tools.repair", "_tools.sql"},
     "run_raft": {"cli"},

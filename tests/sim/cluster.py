@@ -97,7 +97,7 @@ class Node(Machine):
             return {}
         self.world.current = self.serving
         try:
-            return self.host.info_fields()
+            return self.host.engine.status.fetch_info()
         finally:
             self.world.current = self.world.harness
 

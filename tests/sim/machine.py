@@ -75,7 +75,8 @@ class SimHost:
     @property
     def engine(self) -> Any:
         """Groups read an engine's `status.members`, which are those of the applier."""
-        return SimpleNamespace(status=self.service.replica.log.applier)
+        requests = SimpleNamespace(snapshot=self._write_snapshot)
+        return SimpleNamespace(status=self.service.replica.log.applier, requests=requests)
 
     @property
     def settings(self) -> Settings:
@@ -91,7 +92,7 @@ class SimHost:
     def data(self) -> dict[str, Any]:
         return self.store.data
 
-    def request_snapshot(self) -> Future:
+    def _write_snapshot(self) -> Future:
         written = Future(("checkpoint",))
         self.machine.serving.soon(self.service.replica.log.saving.want, written, None)
         return written

@@ -70,7 +70,7 @@ def _health(info: NodeInfo, member: dict[str, Any]) -> str:
 
 
 def _slots(node: AdminHost, words: Words) -> list[list[object]]:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     master, *replicas = _members(info)
     nodes = []
     for member in (
@@ -83,7 +83,7 @@ def _slots(node: AdminHost, words: Words) -> list[list[object]]:
 
 
 def _shards(node: AdminHost, words: Words) -> list[Map]:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     nodes = []
     for at, member in enumerate(_members(info)):
         host, port = split_addr(member["addr"])
@@ -104,7 +104,7 @@ def _shards(node: AdminHost, words: Words) -> list[Map]:
 
 
 def _nodes(node: AdminHost, words: Words) -> Verbatim:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     members = _members(info)
     master = node_id(members[0]["nid"])
     lines = []
@@ -141,7 +141,7 @@ def _replicas(node: AdminHost, words: Words) -> list[str]:
 
 
 def _info(node: AdminHost, words: Words) -> Verbatim:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     state = "ok" if info.get("leader_nid") else "fail"
     return Verbatim(
         f"cluster_enabled:0\r\ncluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\n"

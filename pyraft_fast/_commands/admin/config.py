@@ -74,7 +74,7 @@ def do_config(node: AdminHost, words: Words) -> Reply | Future:
     if name == "SET":
         return _set(node, words[2:])
     if name == "RESETSTAT":
-        node.reset_stats()
+        node.engine.status.reset_stats()
         return True
     if name == "HELP":
         return [Status(line) for line in HELP.splitlines()]

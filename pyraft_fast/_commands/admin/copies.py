@@ -30,7 +30,7 @@ class CopyRequest:
         self._is_known = not self._wants_disks or node.settings.fsync == "always"
         if self._wanted_here and not self._is_known:
             raise CommandError("WAITAOF cannot be used when numlocal is set without --fsync always")
-        members = node.info_fields().get("members", [])
+        members = node.engine.status.fetch_info().get("members", [])
         voters = [member["nid"] for member in members if member.get("role") not in NO_VOTE]
         self._others = len(voters) // 2
         self._is_here = node.nid in voters and len(voters) <= 2  # a majority of two is both

@@ -1,7 +1,7 @@
 """INFO, ROLE and MODULE: the state of the node, in the format that Redis tools read.
 
-`node.info_fields()` supplies one dict. A missing field is shown with a neutral value. The fields
-are:
+The engine's `fetch_info` supplies one dict. A missing field is shown with a neutral value. The
+fields are:
 
 - Identity: version, nid, addr ("host:port"), run_id (40 hex digits), cluster (int).
 - Counters: uptime_seconds, connected_clients, waiting_clients, clients_max, connections_total,
@@ -149,7 +149,7 @@ def do_info(node: AdminHost, words: Words) -> Verbatim:
         wanted |= SECTIONS.keys()
     elif "default" in wanted:
         wanted |= SECTIONS.keys() - ON_DEMAND
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     public = public_figures(info)
     sections = {name: build(node, public) for name, build in SECTIONS.items() if name in wanted}
     if "details" in wanted and node.command_gate.scope is None:
@@ -515,7 +515,7 @@ SECTIONS: Final = {
     "ROLE", "2.8.12", "Returns this node's role.", fast=True, acl=ADMIN, harmless=True, inline=True
 )
 def do_role(node: AdminHost, words: Words) -> list[object]:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     index = int(info.get("index", 0))
     if not is_leader(info):
         host, port = split_addr(info.get("leader_addr", ""))

@@ -108,7 +108,7 @@ def _bytes_of(value: Any, samples: int) -> int:
 
 
 def _stats(node: AdminHost) -> Map:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     used, peak = info["used_memory"], info["used_memory_peak"]
     dataset = info["used_memory_dataset"]
     stores = [store for store in node.store.databases.selectable() if store.data]
@@ -137,7 +137,7 @@ def _tables(store: Store) -> Map:
 
 
 def _doctor(node: AdminHost) -> Verbatim:
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     used, peak, limit = info["used_memory"], info["used_memory_peak"], info["maxmemory"]
     unused = info["mem_fragmentation_bytes"]
     problems = []

@@ -63,7 +63,7 @@ HELP: Final = (
 
 @COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.", acl=ADMIN)
 def do_add_node(node: AdminHost, words: Words) -> Future:
-    return node.request_change("add", str(words[1]), str(words[2]))
+    return node.engine.requests.change("add", str(words[1]), str(words[2]))
 
 
 @COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.", acl=ADMIN)
@@ -77,7 +77,7 @@ def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> object:
             return siblings.remove(nid)
         if groups := siblings.groups_with(nid):
             node.log_warn(f"node {nid} stays in the groups {groups}; see RAFT NODE REMOVE id ALL")
-    return node.request_change("remove", nid, "")
+    return node.engine.requests.change("remove", nid, "")
 
 
 @COMMANDS.local(
@@ -102,7 +102,7 @@ def do_checkpoint(node: AdminHost, words: Words) -> Future:
         )
     if option(words[0]) == "SAVE":
         check_stale(node, "SAVE", RDB_FILES)
-    return node.request_snapshot()
+    return node.engine.requests.snapshot()
 
 
 @COMMANDS.local(
@@ -117,7 +117,7 @@ def do_bgsave(node: AdminHost, words: Words) -> Status:
     if len(words) > 1 and option(words[1]) != "SCHEDULE":
         raise CommandError("syntax error")
     check_stale(node, "BGSAVE", RDB_FILES)
-    node.request_snapshot()
+    node.engine.requests.snapshot()
     return Status("Background saving started")
 
 
@@ -130,7 +130,7 @@ def do_bgsave(node: AdminHost, words: Words) -> Status:
 )
 def do_bgrewriteaof(node: AdminHost, words: Words) -> Status:
     check_stale(node, "BGREWRITEAOF", AOF_FILES)
-    node.request_snapshot()
+    node.engine.requests.snapshot()
     return Status("Background append only file rewriting started")
 
 
@@ -230,10 +230,10 @@ def do_backup(node: AdminHost, words: Words) -> Future:
     at that offset. Reading past the end returns no bytes and releases the backup.
     """
     if len(words) == 1:
-        return node.request_backup()
+        return node.engine.requests.begin_backup()
     if len(words) != 3:
         raise arity_error("raft.backup")
-    return node.request_backup_piece(str(words[1]), positive(words[2]))
+    return node.engine.requests.read_backup(str(words[1]), positive(words[2]))
 
 
 @COMMANDS.local(
@@ -265,7 +265,7 @@ def do_entries(node: AdminHost, words: Words) -> object:
     inline=True,
 )
 def do_lastsave(node: AdminHost, words: Words) -> int:
-    return last_save_seconds(node.info_fields())
+    return last_save_seconds(node.engine.status.fetch_info())
 
 
 @COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.", acl=ADMIN, leaderless=True)
@@ -343,7 +343,7 @@ def do_getdump(node: AdminHost, words: Words) -> list[str]:
 
 def raft_info(node: AdminHost) -> str:
     """RAFT INFO: pyraft's INFO keys and ours, as one JSON object."""
-    info = node.info_fields()
+    info = node.engine.status.fetch_info()
     names = "nid addr role state term index commit_index last_index leader_nid leader_addr cluster"
     shown = {name: info.get(name) for name in names.split()}
     shown["last_checkpoint"] = info.get("snapshot_index", 0)
@@ -359,15 +359,15 @@ def raft_info(node: AdminHost) -> str:
 def _raft_node(node: AdminHost, words: Words) -> object:
     name = option(words[2]) if len(words) > 2 else ""
     if name == "ADD" and len(words) == 5:
-        return node.request_change("add", str(words[3]), str(words[4]))
+        return node.engine.requests.change("add", str(words[3]), str(words[4]))
     if name == "ADD" and len(words) == 6:
         if option(words[5]) != "OBSERVER":
             raise syntax_error()
-        return node.request_change("observe", str(words[3]), str(words[4]))
+        return node.engine.requests.change("observe", str(words[3]), str(words[4]))
     if name == "REMOVE" and len(words) > 3 and list(map(option, words[4:])) in ([], ["ALL"]):
         return _remove(node, str(words[3]), is_everywhere=len(words) == 5)
     if name in ("PROMOTE", "DEMOTE") and len(words) == 4:
-        return node.request_change(name.lower(), str(words[3]), "")
+        return node.engine.requests.change(name.lower(), str(words[3]), "")
     raise arity_error("raft|node")
 
 
@@ -423,7 +423,7 @@ def do_raft(node: AdminHost, words: Words) -> object:
     if name == "NODE":
         return _raft_node(node, words)
     if name == "SNAPSHOT" and size == 2:
-        return node.request_snapshot()
+        return node.engine.requests.snapshot()
     if name == "TRANSFER" and size <= 3:
         return node.request_transfer(str(words[2]) if size == 3 else "")
     if name == "SHUTDOWN" and size == 2:

@@ -245,7 +245,7 @@ def do_sentinel(node: AdminHost, words: Words) -> Future:
 
     def on_done(asked: Future) -> None:
         try:
-            value = function(node, _news(node.info_fields(), asked.value), words)
+            value = function(node, _news(node.engine.status.fetch_info(), asked.value), words)
         except RaftException as error:
             value = error
         if isinstance(value, Future):
@@ -253,7 +253,7 @@ def do_sentinel(node: AdminHost, words: Words) -> Future:
         else:
             answer.set(value)
 
-    node.request_status().add_serving_callback(on_done)
+    node.engine.requests.status().add_serving_callback(on_done)
     return answer
 
 

@@ -26,12 +26,12 @@ def shut_down_safely(node: AdminHost) -> Future:
 
     def check_own(checked: Future) -> None:
         if checked.value is None:
-            node.request_status().add_serving_callback(decide)
+            node.engine.requests.status().add_serving_callback(decide)
         else:
             answer.set(checked.value)
 
     if (siblings := siblings_of(node)) is None:
-        node.request_status().add_serving_callback(decide)
+        node.engine.requests.status().add_serving_callback(decide)
     else:
         siblings.check_stop().add_serving_callback(check_own)
     return answer

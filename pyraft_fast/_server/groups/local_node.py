@@ -8,7 +8,7 @@ from threading import RLock
 from typing import Any, Protocol
 
 from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
-from pyraft_fast._commands.admin.host import AdminEngine, AdminHost, TableOwner
+from pyraft_fast._commands.admin.host import AdminEngine, AdminHost, Status, TableOwner
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.groups.codec import encode
 from pyraft_fast._server.groups.router import Router
@@ -30,7 +30,7 @@ class ClusterIds(Protocol):
         """The clusters that it was made from, with its parent last."""
 
 
-class ReplicaStatus(Protocol):
+class ReplicaStatus(Status, Protocol):
     """The part of a node's status that this package uses."""
 
     @property

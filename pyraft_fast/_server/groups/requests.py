@@ -75,7 +75,7 @@ class GroupRequest:
 
     async def do_objection(self) -> str:
         host = self._local_node.host
-        return str(objection(host.nid, await host.request_status()) or "")
+        return str(objection(host.nid, await host.engine.requests.status()) or "")
 
     async def do_load_users(self) -> None:
         AclAdmin(self._local_node.host).read_file()
@@ -83,7 +83,7 @@ class GroupRequest:
     async def do_remove(self, nid: str) -> None:
         await self._local_node.catch_up()
         if self._local_node.has_member(nid):
-            await self._local_node.host.request_change("remove", nid)
+            await self._local_node.host.engine.requests.change("remove", nid)
 
     # As the target of a move
 

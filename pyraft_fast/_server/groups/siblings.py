@@ -146,7 +146,7 @@ class Siblings:
                     if group in groups:
                         await self._links.call(group, "remove", nid)
                     else:
-                        await local_node.host.request_change("remove", nid)
+                        await local_node.host.engine.requests.change("remove", nid)
                 except RaftException as error:
                     text = f"group {group} may still have node {nid}: {error}"
                     if not done:

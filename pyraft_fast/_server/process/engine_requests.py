@@ -14,7 +14,10 @@ class OperatorRequests:
         self._calls = calls
 
     def change(self, op: str, nid: str, addr: str = "") -> Future:
-        """Change the membership: op as `RaftNode.request_change` says; the answer is True."""
+        """Change the membership, and answer True.
+
+        `op` is add, observe, remove, promote, demote or address.
+        """
         return self._ask("change", op, nid, addr)
 
     def transfer(self, nid: str = "") -> Future:
@@ -56,6 +59,7 @@ class OperatorRequests:
         return self._calls.in_loop_soon(future, save)
 
     def status(self) -> Future:
+        """Fetch the state of consensus as a dict. The fields of INFO may be a second old."""
         return self._ask("status")
 
     def read_entries(self, index: int) -> Future:
@@ -123,6 +127,14 @@ class OperatorRequests:
         return self._calls.in_loop_soon(
             future, lambda service: service.saving.want(future, filename)
         )
+
+    def snapshot(self) -> Future:
+        """Write a snapshot for a client, which gets True in place of the path."""
+        asked = Future(("checkpoint",))
+        self.checkpoint().add_done_callback(
+            lambda done: asked.set(done.value if isinstance(done.value, BaseException) else True)
+        )
+        return asked
 
     def _ask(self, name: str, *fields: object) -> Future:
         future, request = Future((name, *fields)), ConsensusRequest(name, fields)

@@ -18,7 +18,7 @@ def invoke_and_die(receiver, verb, arguments):
     result = invoke(receiver, verb, arguments)
     step = "take" if verb == "put" and receiver.state.incoming is None else verb
     order = Path(f"die at {step}")
-    if order.exists() and node.info_fields()["role"] == "leader":
+    if order.exists() and node.engine.status.fetch_info()["role"] == "leader":
         victim = int(order.read_text() or os.getpid())
         order.unlink()
         os.kill(victim, signal.SIGKILL)

@@ -84,11 +84,11 @@ def test_add_node_lets_a_waiting_node_in() -> None:
 def test_a_program_adds_and_removes_a_member() -> None:
     with Cluster(1) as cluster:
         program, node = cluster.leader().host, start_waiting(cluster)
-        assert cluster.wait(program.request_change("add", "2", node.addr)) is True
+        assert cluster.wait(program.engine.requests.change("add", "2", node.addr)) is True
         cluster.wait_ready()
         assert {nid: peer.addr for nid, peer in program.peers.items()} == {"2": node.addr}
         node.wants_out = True
-        assert cluster.wait(program.request_change("remove", "2")) is True
+        assert cluster.wait(program.engine.requests.change("remove", "2")) is True
         cluster.run_until(lambda: not program.peers and node.role == "removed")
         assert cluster.wait(program.request_async("set", "key", "alone")) is True
 

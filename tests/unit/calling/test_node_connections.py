@@ -115,7 +115,7 @@ def test_only_the_serving_thread_walks_its_data_for_a_status(owner, worker, monk
     monkeypatch.setattr("pyraft_fast._server.process.engine_status.INFO_SECONDS_MAX", WAIT_SECONDS)
     worker.sync[Counter].up()
     assert not owner.peers
-    index = owner.info_fields()["index"]
+    index = owner.engine.status.fetch_info()["index"]
     eventually(lambda: worker.index >= index)
     assert in_loop == {True}
 

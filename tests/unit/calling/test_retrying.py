@@ -308,7 +308,7 @@ def test_writes_take_effect_once_while_leaders_are_killed(tmp_path: Path) -> Non
             eventually(lambda least=least: len(counts) > least)
             eventually(lambda: any(node.is_leader for node in nodes))
             leader = max(nodes, key=lambda node: (node.is_leader, node.term))
-            pid = leader.info_fields()["consensus_pid"]
+            pid = leader.engine.status.fetch_info()["consensus_pid"]
             if pid:  # or it is being restarted
                 os.kill(pid, signal.SIGKILL)
         ending.set()

@@ -27,7 +27,7 @@ def test_a_worker_that_stops_does_not_finish_loading_the_data(tmp_path, monkeypa
     owner.is_shared = True
     with owner, second_worker(owner) as worker:
         owner.request("set", "key", "value", strict=True)
-        owner.request_snapshot().get(WAIT_SECONDS)
+        owner.engine.requests.snapshot().get(WAIT_SECONDS)
         monkeypatch.setattr(log_subsystem, "load_in_steps", load_slowly)
         try:
             owner.shutdown()

@@ -37,7 +37,7 @@ class Member:
         self.node, self.proxy = node, proxy
         node.nid = nid
         members = [{"nid": nid, "addr": proxy.addr}]
-        node.info_fields = lambda: {**node.engine.status.info(), "members": members}
+        node.engine.status.fetch_info = lambda: {**node.engine.status.info(), "members": members}
         self.belong_to(OURS)
 
     def belong_to(self, cluster: int) -> None:

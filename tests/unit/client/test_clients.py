@@ -49,7 +49,7 @@ class ProxiedNode:
         def seen() -> dict[str, Any]:
             return {**info(), "members": [{"nid": "1", "addr": proxy.addr}]}
 
-        node.info_fields = seen  # type: ignore[method-assign]
+        node.engine.status.fetch_info = seen  # type: ignore[method-assign]
 
     def client(self, **options: Any) -> Any:
         self.made.append(WAYS[self.way](self.proxy.addr, **options))
@@ -260,7 +260,10 @@ def test_a_connected_client_learns_of_new_members(
     assert client.command("INCR", "n") == 1
     with Proxy(scene.node.engine.port) as moved:
         info = scene.node.engine.status.info
-        scene.node.info_fields = lambda: {**info(), "members": [{"nid": "1", "addr": moved.addr}]}
+        scene.node.engine.status.fetch_info = lambda: {
+            **info(),
+            "members": [{"nid": "1", "addr": moved.addr}],
+        }
         state = getattr(client, "client", client)._cluster
         eventually(lambda: client.command("GET", "n") and moved.addr in map(str, state.members))
         scene.proxy.passes.clear()

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cached_property, partial
+from types import SimpleNamespace
 from typing import Any
 
 import msgpack
@@ -68,18 +70,23 @@ class FakeNode:
     def clear_ttl(self, key: str) -> None:
         self.store.clear_ttl(key)
 
-    def info_fields(self) -> dict[str, Any]:
-        return self.info
+    @cached_property
+    def engine(self) -> Any:
+        """Has `info` as its status, and records an operator's requests."""
+        names = "change", "status", "snapshot", "begin_backup", "read_backup"
+        requests = SimpleNamespace({name: partial(self._record, name) for name in names})
+        reset_stats = partial(self._record, "reset_stats")
+        status = SimpleNamespace(fetch_info=lambda: self.info, reset_stats=reset_stats)
+        return SimpleNamespace(requests=requests, status=status)
 
     def __getattr__(self, name: str) -> Any:
-        if not name.startswith(("request_", "read_log", "shutdown", "reset_")):
+        if not name.startswith(("request_", "read_log", "shutdown")):
             raise AttributeError(name)
+        return partial(self._record, name)
 
-        def record(*args: Any) -> Any:
-            self.calls.append((name, *args))
-            return (name, *args)
-
-        return record
+    def _record(self, name: str, *args: Any) -> Any:
+        self.calls.append((name, *args))
+        return (name, *args)
 
     def run(self, *words: Any) -> Any:
         """Run one command; errors raise."""

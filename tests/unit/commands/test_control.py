@@ -284,8 +284,8 @@ def test_raft_commands_reach_the_node(node: FakeNode) -> None:
                  "checkpoint", "save", "raft snapshot", "raft transfer 2", "raft transfer",
                  "raft shutdown all", "getlog 1 5", "raft log", "raft log 7"):  # fmt: skip
         node.run(*line.split())
-    add, remove = ("request_change", "add", "4", "h:1"), ("request_change", "remove", "4", "")
-    snapshot = ("request_snapshot",)
+    add, remove = ("change", "add", "4", "h:1"), ("change", "remove", "4", "")
+    snapshot = ("snapshot",)
     assert node.calls == [
         add, add, remove, remove, snapshot, snapshot, snapshot,
         ("request_transfer", "2"), ("request_transfer", ""),
@@ -360,7 +360,7 @@ def test_commands_that_tools_send_in_passing_are_answered(node: FakeNode) -> Non
     assert run(node, "module list") == []
     assert "not supported" in run(node, "module load x.so")
     assert run(node, "bgrewriteaof") == "Background append only file rewriting started"
-    assert node.calls == [("request_snapshot",)]
+    assert node.calls == [("snapshot",)]
     for docs in node.run("command", "docs").values():
         assert list(docs)[:4] == ["summary", "since", "group", "complexity"]
     node.run("script", "load", "return 1")

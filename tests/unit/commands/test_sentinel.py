@@ -15,7 +15,11 @@ class Member(FakeNode):
 
     is_cut = False
 
-    def request_status(self) -> Future:
+    def __init__(self) -> None:
+        super().__init__()
+        self.engine.requests.status = self._status
+
+    def _status(self) -> Future:
         leader = {"nid": self.info["leader_nid"], "up": not self.is_cut}
         status = {"leader": leader["nid"], "leader_addr": self.info["leader_addr"]}
         asked = Future(("status",))

@@ -53,7 +53,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 def wait_until_blocked(node: Node, count: int) -> None:
-    eventually(lambda: node.info_fields()["waiting_clients"] == count)
+    eventually(lambda: node.engine.status.fetch_info()["waiting_clients"] == count)
 
 
 @pytest.mark.parametrize("by_client", [False, True])

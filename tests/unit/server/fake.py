@@ -369,18 +369,6 @@ class FakeNode:
     def data(self) -> dict[str, Any]:
         return self.store.data
 
-    def info_fields(self) -> dict[str, Any]:
-        return self.engine.status.info()
-
-    def reset_stats(self) -> None:
-        self.engine.status.reset_stats()
-
-    def request_change(self, op: str, nid: str, addr: str) -> Any:
-        return self.engine.requests.change(op, nid, addr)
-
-    def request_snapshot(self) -> Any:
-        return self.engine.requests.checkpoint()
-
     def request_async(self, *words: Any) -> Any:
         return self.engine.calls.submit(words)
 

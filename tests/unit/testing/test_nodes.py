@@ -95,15 +95,10 @@ FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     "propose": lambda node: node.propose(["incr", "n"]) == 1,
     "request": lambda node: node.request("incr", "n") == 1,
     "request_async": lambda node: asyncio.run(node.request_async("incr", "n")) == 1,
-    "request_change": lambda node: refuses(MembershipError, node.request_change("add", "4").get),
     "add_node": lambda node: not node.add_node("4", "127.0.0.1:5050"),
     "del_node": lambda node: not node.del_node("2"),
     "request_transfer": lambda node: node.request_transfer("3").get() and node.state == "f",
-    "request_status": lambda node: node.request_status().get()["voters"] == ["1", "2", "3"],
-    "request_snapshot": lambda node: node.request_snapshot().get() and node.last_checkpoint > 0,
     "checkpoint": lambda node: os.path.getsize(node.checkpoint("copy")),
-    "request_backup": lambda node: refuses(CommandError, node.request_backup().get),
-    "request_backup_piece": lambda node: "backups" in str(node.request_backup_piece("", 0).value),
     "load": lambda node: refuses(StartError, lambda: node.load("copy")),
     "get_snapshot": lambda node: json.loads(node.get_snapshot()) == {},
     "read_log": lambda node: node.request("incr", "n")
@@ -113,8 +108,6 @@ FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     "call": lambda node: node.call("incr", 7) == 1,
     "get_handler": lambda node: node.get_handler("get")[0] is node.get_handler_func("get"),
     "regist_worker": lambda node: node.regist_worker(2, Worker()) is None,
-    "info_fields": lambda node: node.info_fields()["leader_nid"] == "1",
-    "reset_stats": lambda node: node.reset_stats() is None,
     "config_get": lambda node: node.config_get()["timeout"] == "0",
     "config_set": lambda node: node.config_set("timeout", "5") is None,
     "start": lambda node: node.start() is None,
@@ -134,6 +127,22 @@ ELSEWHERE = {  # covered by one of the above, or the same on any node
 @pytest.mark.parametrize("name", FIRST_CALLS)
 def test_a_call_of_a_node_works_as_the_first_one(fresh: Cluster, name: str) -> None:
     assert FIRST_CALLS[name](fresh.node)
+
+
+ENGINE_CALLS = {  # what an operator's commands ask of the engine
+    "change": lambda node: refuses(MembershipError, node.engine.requests.change("add", "4").get),
+    "status": lambda node: node.engine.requests.status().get()["voters"] == ["1", "2", "3"],
+    "snapshot": lambda node: node.engine.requests.snapshot().get() and node.last_checkpoint > 0,
+    "begin_backup": lambda node: refuses(CommandError, node.engine.requests.begin_backup().get),
+    "read_backup": lambda node: "backups" in str(node.engine.requests.read_backup("", 0).value),
+    "fetch_info": lambda node: node.engine.status.fetch_info()["leader_nid"] == "1",
+    "reset_stats": lambda node: node.engine.status.reset_stats() is None,
+}
+
+
+@pytest.mark.parametrize("name", ENGINE_CALLS)
+def test_a_call_of_an_engine_works_as_the_first_one(fresh: Cluster, name: str) -> None:
+    assert ENGINE_CALLS[name](fresh.node)
 
 
 def test_every_public_name_of_a_node_is_tried(fresh: Cluster) -> None:

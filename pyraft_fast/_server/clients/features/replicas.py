@@ -60,7 +60,7 @@ class Replication(ParkedReply):
 
     def _ask(self) -> None:
         if not self.done():
-            asked = self._host.request_status()
+            asked = self._host.engine.requests.status()
             asked.add_serving_callback(lambda done: self._loop.call_soon(self._count, done))
 
     def _count(self, asked: Future) -> None:

@@ -27,7 +27,7 @@ def test_a_removal_that_has_partly_happened_is_no_refusal(done: int, kind: type)
     step = AsyncMock(side_effect=[*[None] * done, ClusterDown("no leader")])
     local_node = Mock(answer=lambda work: asyncio.run(work()), has_member=lambda nid: True)
     local_node.settings = SimpleNamespace(addr="10.0.0.1:5010", group_count=1)
-    local_node.host.request_change = step
+    local_node.host.engine.requests.change = step
     siblings = Siblings(local_node, Mock(call=step), 0)
     siblings.groups_with = lambda nid: [1, 2]
     with pytest.raises(kind, match="may still have node 3"):

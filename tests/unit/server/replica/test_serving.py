@@ -105,9 +105,9 @@ def test_handler_errors_name_the_handler_and_stop_nothing(tmp_path: Path) -> Non
             assert client.ask("CAS 1") == failed.format("cas")
             assert client.ask("PEEK") == failed.format("peek")
             assert client.ask("REFUSE", "SET k v") == ["-ERR not today", "OK"]
-            assert node.info_fields()["handlers_failed"] == 2
+            assert node.engine.status.fetch_info()["handlers_failed"] == 2
             node.in_loop(node.engine.status.reset_stats)
-            assert node.info_fields()["handlers_failed"] == 0
+            assert node.engine.status.fetch_info()["handlers_failed"] == 0
             node.worker.handler["cas"] = [lambda _, words: {"quit_after_send": "bye"}, "we", 0, 9]
             assert client.ask("CAS 1") == "bye"
             assert client.ended()

@@ -96,7 +96,7 @@ def test_wait_counts_the_nodes_that_have_the_writes(node: FakeNode, client: Clie
         asked[-1].set({"commit": 6 + len(asked), "stable": 2**62, "peers": peers})
         return asked[-1]
 
-    node.request_status = status  # type: ignore[attr-defined]
+    node.engine.requests.status = status  # type: ignore[attr-defined]
     client.send("wait 5 0")
     eventually(lambda: len(asked) > 3)
     peers[1]["match"] = 7
