@@ -36,14 +36,11 @@ The modules beside them connect machines to a node:
     _state_report  the state as RAFT.STATE shows it
     _repair_preview  the changes that an operator's repair would make
 
-These words recur:
+The glossary in ARCHITECTURE.md defines table, view, watcher and record. These words recur too:
 
-- A *table* is a machine's field that is declared as a dict. Each *item* is stored by itself,
-  under the text of its key. A *view* is the object through which a command uses a table, or the
-  other fields.
+- An *item* is one key of a table with its value.
 - A *shape* lists the fields and commands of a machine's class.
 - A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
-- A *record* is a class with named fields, such as a dataclass, or an instance of one.
 - A `Release` is one version of a machine's class as a node runs it. During a *rollout*, or rolling
   upgrade, a node has several, which form the machine's *lineage*. The one that matches the stored
   state is *active*, or *in charge*. A *migration* converts the state to the next version.

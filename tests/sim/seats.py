@@ -91,7 +91,7 @@ class Buyers(Kind):
             return
         lineage = machine.host.machines.versions.lineages["seats"]
         for table in (it for one in lineage.releases.values() for it in one.tables.values()):
-            for view in table.derived_views:
+            for view in table.watchers:
                 if isinstance(view, Indexer) and view._is_started and view._steps is None:
                     self.require(_follows_table(view), "an index follows its dict", machine.nid)
 

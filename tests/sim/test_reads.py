@@ -103,7 +103,7 @@ def test_a_read_leaves_the_building_of_an_index_to_the_serving_thread() -> None:
         cluster.wait(host[Prices].set("pen", 1))
         cluster.wait(host[Prices].cheapest())
         assert host[Prices].cheapest().done()
-        host.machines.versions.lineages["prices"].stop_views()
+        host.machines.versions.lineages["prices"].stop_indexes()
         answer = host[Prices].cheapest()
         assert not answer.done()
         assert cluster.wait(answer) == "pen"

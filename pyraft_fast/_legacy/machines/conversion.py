@@ -17,10 +17,11 @@ from pyraft_fast._store.store import Store
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._state.interfaces import ItemConversion
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.views import END, READ_NAMES
+from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.converters import converted
 
 PAGE_NAMES: Final = 128
+READ_NAMES: Final = 1 << 14  # hashed in one step
 
 
 def _hash(name: str) -> int:

@@ -221,11 +221,11 @@ class EarlierLevels:
                 self._shadow(table, store_directly=partial(StoreView.store_directly, table))
             kind = Level2Dict if level < rules.MACHINE_CATALOG else Level4Dict
             self._shadow(release.machine, **{name: stand_in(kind, table, old(table.key_form))})
-            for view in table.derived_views:
-                if isinstance(view, Indexer) and view.sorts_keys:  # ties follow the keys' text
-                    self._replace(view, sorts_keys=False)
-                    self._restoring.callback(view.stop)
-                    view.stop()
+            for index in table.watchers:
+                if isinstance(index, Indexer) and index.sorts_keys:  # ties follow the keys' text
+                    self._replace(index, sorts_keys=False)
+                    self._restoring.callback(index.stop)
+                    index.stop()
 
     def _adapt_machine(
         self, machine: Machine, lineage: Lineage, level: int, resets: dict[Any, Any]

@@ -35,8 +35,8 @@ class EarlierLineage(Lineage):
         matters = self.holds(field, entry.schema) or field in release.schema
         return field_losses(release, field, entry, may_grow=False) if matters else []
 
-    def start_views(self) -> None:
-        (super().start_views if self._has_catalog else self.stop_views)()
+    def start_indexes(self) -> None:
+        (super().start_indexes if self._has_catalog else self.stop_indexes)()
 
     def stamp(self, release: Release) -> bool:
         """Without a catalog, the first command of a new version migrates the state."""

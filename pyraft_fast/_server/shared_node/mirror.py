@@ -39,7 +39,7 @@ class Mirror:
         self.invalidate()
         store = self._store
         for lineage in self._machines.versions.lineages.values():
-            lineage.stop_views()  # its indexes, which describe the old data
+            lineage.stop_indexes()  # its indexes, which describe the old data
             lineage.evidence.clear()
             lineage.transaction.end()  # we may have been forked in the middle of a command
 

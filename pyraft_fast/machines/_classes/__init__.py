@@ -3,7 +3,7 @@
 A program declares replicated state and commands as an ordinary class:
 
     class Shop(Machine):
-        orders: dict[str, Order]    # a *table*: each item is stored by itself
+        orders: dict[str, Order]    # a table: each item is stored by itself
         sold: int = 0               # a single value
         timers: Timers
 

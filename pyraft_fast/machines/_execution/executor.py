@@ -284,8 +284,8 @@ class MachineExecutor(Executor):
             # hide the table's own values, so a write makes two changes: it stores the item in the
             # table, and then deletes the spare value. This is the second change. Only now is the
             # written value visible, so the table's indexes must read the item again.
-            for derived in self._transaction.derived_views.get(store_name.removesuffix(SPARE), ()):
-                derived.update(change.items)
+            for watcher in self._transaction.watchers.get(store_name.removesuffix(SPARE), ()):
+                watcher.update(change.items)
 
     # Answering
 

@@ -29,11 +29,11 @@ class IndexBinding:
         sums: tuple[str, ...],
         name: str,
     ) -> None:
-        # All versions of a class share the list `derived_views`, but each needs its own indexer.
+        # All versions of a class share the list `watchers`, but each needs its own indexer.
         known = [
-            view
-            for view in table.derived_views
-            if isinstance(view, Indexer) and view.table is table
+            watcher
+            for watcher in table.watchers
+            if isinstance(watcher, Indexer) and watcher.table is table
         ]
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields, table.key_form), unique, name)

@@ -7,10 +7,10 @@ from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._indexes.field_reader cimport FieldReader
 from pyraft_fast.machines._indexes.layers cimport Layer
 from pyraft_fast.machines._state.tables cimport StoredDict
-from pyraft_fast.machines._state.views cimport DerivedView
+from pyraft_fast.machines._state.watchers cimport DerivedIndex
 
 
-cdef class CommittedIndexes(DerivedView):
+cdef class CommittedIndexes(DerivedIndex):
     cdef public list indexes
     cdef readonly FieldReader reader
     cdef public bint is_ready, sorts_keys

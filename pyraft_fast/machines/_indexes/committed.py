@@ -28,12 +28,12 @@ from pyraft_fast.machines._indexes.entries import Entries
 from pyraft_fast.machines._indexes.field_reader import FieldReader
 from pyraft_fast.machines._indexes.layers import Layer
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.views import DerivedView
+from pyraft_fast.machines._state.watchers import DerivedIndex
 
 SORTED_PER_ITEM: Final = 16  # entries that a build can sort in the time that it reads one item
 
 
-class CommittedIndexes(DerivedView):
+class CommittedIndexes(DerivedIndex):
     """The entries of all indexes of one table, so that a changed item is decoded only once."""
 
     def __init__(self, table: StoredDict) -> None:
@@ -93,7 +93,7 @@ class CommittedIndexes(DerivedView):
     def _build(self, names: list[str]) -> Iterator[None]:
         """Collect the entries of these items, and then sort them.
 
-        No entry is removed meanwhile, since `DerivedView` holds back the changed items until this
+        No entry is removed meanwhile, since `DerivedIndex` holds back the changed items until this
         method has finished.
         """
         for index in self.indexes:

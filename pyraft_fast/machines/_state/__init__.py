@@ -6,8 +6,7 @@ encode them again, and keep those whose bytes differ.
 
 How the state is stored
 -----------------------
-A *store* is a keyspace like a Redis database. Each dict of a machine, or *table*, has its own
-store. All other fields share one.
+Each table has its own store. All other fields share one.
 
     class Shop(Machine):             store_name       an item's name    its stored value
         revenue: int                 "shop"           "revenue"         950
@@ -19,7 +18,7 @@ item, but it stays until a log entry removes it.
 
 The classes
 -----------
-A machine has its node's `MachineTransaction` in `_work`, and uses each store through a *view*. For
+A machine has its node's `MachineTransaction` in `_work`, and uses each store through a view. For
 speed, a view is a single object. Each of its classes adds one job to the class above:
 
     write_set       WriteSet        the running command's changes
@@ -31,7 +30,7 @@ speed, a view is a single object. Each of its classes adds one job to the class 
 
 `containers` extends the last one to Counters and the like. The fields that are not tables share a
 `StoreView` (`fields`), which the machine has in `_fields`. `assignments` and `attributes` decide
-what `self.name = value` means. `views` is the base of *derived views*, such as indexes.
+what `self.name = value` means. `watchers` has the base classes of indexes and the like.
 
 Where a write runs
 ------------------

@@ -33,5 +33,5 @@ cdef class EncodedStore(WriteSet):
     cdef _note_before(self, names)
     cdef _report(self)
     cdef _note_old(self, str name, stored)
-    cdef _update_views(self, names)
+    cdef _update_watchers(self, names)
     cpdef touched(self, names)

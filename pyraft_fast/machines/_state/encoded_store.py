@@ -8,7 +8,7 @@ A command's changes, which the base class `WriteSet` holds, reach the store in o
 No types are needed for that, so a node can apply the log even if its program lacks the machine.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from itertools import filterfalse
 from typing import Any, Final
 
@@ -30,7 +30,7 @@ class EncodedStore(WriteSet):
 
     def __init__(self, store_name: str, transaction: MachineTransaction) -> None:
         store = transaction.databases.enter(store_name)
-        super().__init__(store_name, store, transaction.derived_views.setdefault(store_name, []))
+        super().__init__(store_name, store, transaction.watchers.setdefault(store_name, []))
         self.transaction = transaction
         self.data: Any = store.data
         self.stored_deadlines: Any = store.deadlines
@@ -171,8 +171,8 @@ class EncodedStore(WriteSet):
             transaction.databases.change(
                 self.store_name, "machines", lambda store: store.flush(True)
             )
-            for derived in self.derived_views:
-                derived.restart()
+            for watcher in self.watchers:
+                watcher.restart()
 
     def store_logged(self, store: Store) -> None:
         """Store changes from the log, which the caller has put into `changes` and `deadlines`.
@@ -192,6 +192,18 @@ class EncodedStore(WriteSet):
             self.conversion.written(self.changes)
         self._report()
 
+    def rewrite(self, names: list[str], command: str, change: Callable[[Store], None]) -> None:
+        """Have `change` replace the values of some of these items, outside any transaction.
+
+        The change is digested under the name `command`. Only the watchers hear of it, and not the
+        feed or blocked callers.
+        """
+        if self.watchers:
+            for name in names:
+                self._note_old(name, get_untracked(self.data, name))
+        self.transaction.databases.change(self.store_name, command, change)
+        self._update_watchers(names)
+
     def _write(self, store: Store) -> None:
         """Change the store. Replaced items lose their expiry; items changed in place keep it."""
         self._note_before(self.changes)
@@ -199,7 +211,7 @@ class EncodedStore(WriteSet):
         stored_deadlines = self.stored_deadlines
         had_deadlines = bool(stored_deadlines)
         for name, stored in self.changes.items():
-            if self.derived_views:
+            if self.watchers:
                 self._note_old(name, get_untracked(data, name))
             if stored is None:
                 store.delete(name)
@@ -212,7 +224,7 @@ class EncodedStore(WriteSet):
                 if stored_deadlines and name in stored_deadlines and name not in self.deadlines:
                     del stored_deadlines[name]
             if had_deadlines:
-                # The store may have reported just now that the old value has expired. The views
+                # The store may have reported just now that the old value has expired. Indexes
                 # are then done with it. Otherwise they keep the first value that they were given.
                 self._note_old(name, None)
 
@@ -227,13 +239,13 @@ class EncodedStore(WriteSet):
 
     def _note_before(self, names: Any) -> None:
         """Keep the values that a change replaces, so that the feed sees items leave a selection."""
-        if self.transaction.feed is not None and self.derived_views and self._before is None:
+        if self.transaction.feed is not None and self.watchers and self._before is None:
             self._before = {name: self.committed_value(name) for name in names}
 
     def _report(self) -> None:
-        """Tell the derived views, the change feed and blocked callers about the changes."""
+        """Tell the watchers, the change feed and blocked callers about the changes."""
         before, self._before = self._before, None
-        self._update_views(self.changes)
+        self._update_watchers(self.changes)
         # The feed's readers need the items' types, which a bare `EncodedStore` does not know.
         has_types = type(self) is not EncodedStore
         if has_types and self.transaction.feed is not None:
@@ -246,22 +258,22 @@ class EncodedStore(WriteSet):
         self.touched(self.changes)
 
     def _note_old(self, name: str, stored: Any) -> None:
-        for derived in self.derived_views:
-            derived.note_old(name, stored)
+        for watcher in self.watchers:
+            watcher.note_old(name, stored)
 
-    def _update_views(self, names: Any) -> None:
-        for derived in self.derived_views:
-            derived.update(names)
-        if self.derived_views and self.store.journal.is_open:
+    def _update_watchers(self, names: Any) -> None:
+        for watcher in self.watchers:
+            watcher.update(names)
+        if self.watchers and self.store.journal.is_open:
             undone = {name: get_untracked(self.data, name) for name in names}
             self.store.journal.on_undo(self._follow_undo, undone)
 
     def _follow_undo(self, undone: dict[str, Any]) -> None:
-        """Tell the views that these values are gone again, since a handler has failed."""
+        """Tell the watchers that these values are gone again, since a handler has failed."""
         for name, stored in undone.items():
             self._note_old(name, stored)
-        for derived in self.derived_views:
-            derived.update(undone)
+        for watcher in self.watchers:
+            watcher.update(undone)
 
     def report_again(self, changes: Any, deadlines: Any, removed: Any, before: Any) -> None:
         """Show the feed the changes of a write, now that the handler which called it has ended."""
@@ -284,12 +296,12 @@ class EncodedStore(WriteSet):
             tracker.listeners.touch((self.store_name, name))
 
     def expired(self, name: str, stored: Any) -> None:
-        """Report an expired item to the derived views, the change feed and blocked callers."""
+        """Report an expired item to the watchers, the change feed and blocked callers."""
         if type(stored) is Packed:
             stored = unpacked(stored)[1]
         self._note_old(name, stored)
-        self._update_views((name,))
+        self._update_watchers((name,))
         if self.transaction.feed is not None:
-            before = self.as_committed(name, stored) if self.derived_views else ...
+            before = self.as_committed(name, stored) if self.watchers else ...
             self.store.journal.on_commit(self.transaction.feed.expired, self, name, before)
         self.touched((name,))

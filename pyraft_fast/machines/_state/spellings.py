@@ -10,10 +10,10 @@ from typing import Any
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.overlay import Overlay
-from pyraft_fast.machines._state.views import DerivedView
+from pyraft_fast.machines._state.watchers import DerivedIndex
 
 
-class Spellings(DerivedView):
+class Spellings(DerivedIndex):
     """The spellings of one table's keys. The base class calls `_refresh` for stored changes."""
 
     def __init__(self, table: Any) -> None:

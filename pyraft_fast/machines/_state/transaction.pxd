@@ -22,7 +22,7 @@ cdef class MachineTransaction:
     cdef object _rules_of, _on_level
     cdef public dict resets
     cdef public Py_ssize_t scan_items_max
-    cdef public dict derived_views
+    cdef public dict watchers
     cdef public tuple write_sets
     cdef public list read_set
     cdef public object feed

@@ -27,7 +27,7 @@ from pyraft_fast.machines._state.interfaces import ChangeFeed, DefaultRequests, 
 from pyraft_fast.machines._state.migrate_signals import MetUnknownFields
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.rules import MachineRules
-from pyraft_fast.machines._state.views import DerivedView
+from pyraft_fast.machines._state.watchers import StoreWatcher
 from pyraft_fast.machines._state.write_set import WriteSet
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.messages import explained
@@ -119,7 +119,7 @@ class MachineTransaction:
         self.decoder_notes = noting()  # whether the last value had unknown or missing fields
 
         # These connect the transaction to the rest of the node.
-        self.derived_views: dict[str, list[DerivedView]] = {}  # by their table's store name
+        self.watchers: dict[str, list[StoreWatcher]] = {}  # by their table's store name
         self.feed: ChangeFeed | None = None  # once it has a reader
         self.default_writer: DefaultRequests | None = None  # while the node serves
         # Called when a timer has changed. `bool` serves as a function that does nothing.
@@ -207,10 +207,10 @@ class MachineTransaction:
         # Only now are all changes known, so unique indexes can check them. Each version of a class
         # has its own indexes on the same store, and only those of the running one count.
         for write_set in self.write_sets:
-            if write_set.derived_views and write_set.changes:
-                for derived in write_set.derived_views:
-                    if derived.table is write_set:
-                        derived.check()
+            if write_set.watchers and write_set.changes:
+                for watcher in write_set.watchers:
+                    if watcher.table is write_set:
+                        watcher.check()
         return has_changes
 
     def commit(self) -> None:

@@ -4,7 +4,7 @@ from pyraft_fast.machines._state.overlay cimport Overlay
 cdef class WriteSet:
     cdef public str store_name
     cdef public object store, machine_key
-    cdef public list derived_views
+    cdef public list watchers
     cdef public long long edits
     cdef public bint is_used
     cdef public Overlay overlay

@@ -17,7 +17,7 @@ from pyraft_fast._store.results import StoreChange
 from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.overlay import Overlay
-from pyraft_fast.machines._state.views import DerivedView
+from pyraft_fast.machines._state.watchers import StoreWatcher
 
 
 class IndexedChanges(Protocol):
@@ -36,10 +36,10 @@ class WriteSet:
     One object serves all commands in turn, and `forget` empties it after each.
     """
 
-    def __init__(self, store_name: str, store: Store, derived_views: list[DerivedView]) -> None:
+    def __init__(self, store_name: str, store: Store, watchers: list[StoreWatcher]) -> None:
         self.store_name = store_name
         self.store = store
-        self.derived_views = derived_views  # the store's indexes and the like
+        self.watchers = watchers  # the store's indexes and the like
         # A blocked caller that depends on all items waits on this key, which every change touches.
         # When a machine is registered, all its stores get the same one.
         self.machine_key: Any = store_name

@@ -41,7 +41,6 @@ These rules always hold:
 5. Codecs are built once for each machine's class, and are shared by all threads, in nodes and in
    clients. So the state of one pass belongs in its `Purpose`, and never in a codec.
 
-A *hint* is an annotation. A *record* is a class with named fields, such as a dataclass, or an
-instance of one, and a *model* is a record of pydantic's. A *scalar* is a value such as a number or
-a date, whereas containers and records are *compound*.
+A *hint* is an annotation, and a *model* is a record of pydantic's. A *scalar* is a value such as a
+number or a date, whereas containers and records are *compound*.
 """

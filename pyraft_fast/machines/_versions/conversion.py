@@ -7,11 +7,16 @@ command writes the item. So items keep their position and expiry.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.kinds import SPARE
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.watchers import StoreWatcher
+
+# The progress of converting a table runs from 0 to END. In old logs that number is a cursor through
+# the hashes of the item names.
+END: Final = 1 << 32
 
 # Takes an item's name and its old stored value, and returns the new stored value.
 type Convert = Callable[[str, Any], Any]
@@ -34,6 +39,22 @@ class Conversion:
             self.spare.delete(name)
 
 
+class WrittenNames(StoreWatcher):
+    """Collects the names of the items that are written, in order.
+
+    It ignores `stop`, which can come before the switch: each run of `migrate` swaps the stores of
+    renamed tables on the leader, and swaps them back before any other command runs. It also ignores
+    that the table is cleared, since the step "move" skips the removed items.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.names: dict[str, None] = {}
+
+    def update(self, names: Iterable[str]) -> None:
+        self.names.update(dict.fromkeys(names))
+
+
 class TableConverter(Conversion):
     """The leader's work on a table before the switch. `source` names the old table's store.
 
@@ -43,14 +64,7 @@ class TableConverter(Conversion):
       the log. `begin_switch` converts the rest.
     - All at once in `begin_switch`, for a small machine.
     - On demand in `current`, if neither method was called, as in a rehearsal or a large `migrate`.
-
-    To hear of writes, `follow` adds us to the table's indexes in `transaction.derived_views`. So we
-    have an index's `table`, `note_old`, `update`, `stop` and `restart`.
     """
-
-    # If an index's `table` is the table in use, the node calls `start` to fill the index, and
-    # `check` to let it refuse a write. We have neither method, and None matches no table.
-    table = None
 
     def __init__(self, table: StoredDict, convert: Convert, source: str) -> None:
         super().__init__(table)
@@ -60,35 +74,18 @@ class TableConverter(Conversion):
         self._old = table.transaction.databases.enter(source).data
         # The names that have not been converted once yet. None until `follow` is called.
         self._todo: list[str] | None = None
-        self.dirty: dict[str, None] = {}  # written since their value was sent
+        self._written = WrittenNames()
+        self.dirty = self._written.names  # written since their value was sent
         self.values: dict[str, Any] = {}  # converted values that travel with the switch itself
 
     def follow(self) -> None:
         """Begin to convert ahead of the switch."""
         self._todo = list(dict.keys(self._old))
-        self._transaction.derived_views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
+        self._transaction.watchers.setdefault(self._source, []).append(self._written)
 
     def close(self) -> None:
         """Stop hearing of the table's writes. Call it once, and only after `follow`."""
-        self._transaction.derived_views[self._source].remove(self)  # type: ignore[arg-type]
-
-    def note_old(self, name: str, stored: Any) -> None:
-        """Do nothing, since only an item's new value is converted."""
-
-    def update(self, names: Iterable[str]) -> None:
-        """Note that the old class has written these items, so they need converting again."""
-        self.dirty.update(dict.fromkeys(names))
-
-    def stop(self) -> None:
-        """Do nothing, since we must hear of all writes until `close`.
-
-        This tells an index to forget its entries, because renamed tables are about to swap stores.
-        It can come before the switch: each run of `migrate`, even one whose result is thrown away,
-        swaps them on the leader, and swaps them back before any other command runs.
-        """
-
-    def restart(self) -> None:
-        """Do nothing when the table is cleared: the step "move" skips the removed items."""
+        self._transaction.watchers[self._source].remove(self._written)
 
     @property
     def left(self) -> int:

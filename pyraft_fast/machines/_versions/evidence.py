@@ -7,12 +7,13 @@ after a write.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._output.redaction import without_message
 from pyraft_fast._store.computed import Interrupted
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.watchers import StoreWatcher
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode
@@ -29,37 +30,27 @@ SPARE_NAMES: Final = 1000  # of removed items, that an inspection may hold beyon
 type Check = Callable[[str], str]
 
 
-class Inspection:
-    """The items of one table that have yet to pass a check.
+class Inspection(StoreWatcher):
+    """The items of one table that have yet to pass a check. Removed items pass.
 
-    Like a `TableConverter`, it hears of writes by standing among the table's indexes.
+    It ignores `stop`, which concerns the tables that a migration moves. Those are not inspected.
     """
 
-    table = None  # so that the node neither starts it, nor lets it refuse a write
-
     def __init__(self, table: StoredDict) -> None:
+        super().__init__()
         self._data = table.data
-        self._views = cast(list[Any], table.derived_views)
-        self._views.append(self)
+        self._watchers = table.watchers
+        self._watchers.append(self)
         self._pending = dict.fromkeys(dict.keys(self._data))
         self._failed: str | None = None
-
-    def note_old(self, name: str, stored: Any) -> None:
-        """Do nothing, since only an item's new value is checked."""
 
     def update(self, names: Iterable[str]) -> None:
         self._pending.update(dict.fromkeys(names))
         if len(self._pending) > 2 * len(self._data) + SPARE_NAMES:
             self._pending = dict.fromkeys(dict.keys(self._data))
 
-    def stop(self) -> None:
-        """Do nothing. Indexes are stopped for tables that a migration moves, and we have none."""
-
-    def restart(self) -> None:
-        """Do nothing when the table is cleared, since removed items pass."""
-
     def close(self) -> None:
-        self._views.remove(self)
+        self._watchers.remove(self)
 
     def first_problem(self, check: Check, skipped: Container[str]) -> str:
         """Check the pending items until one fails."""

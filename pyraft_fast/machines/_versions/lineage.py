@@ -142,22 +142,22 @@ class Lineage:
         aliased = (name for shape in shapes for name in shape.tables.keys() & shape.former_fields)
         return any(get_untracked(self._single_values, name) is not None for name in aliased)
 
-    def stop_views(self) -> None:
+    def stop_indexes(self) -> None:
         """Stop the indexes of all classes, because the tables' contents are being replaced.
 
-        A stopped index is empty and ignores writes. `start_views` or its next query rebuilds it.
+        A stopped index is empty and ignores writes. `start_indexes` or its next query rebuilds it.
         """
         for release in self.releases.values():
             for table in release.tables.values():
-                for index in table.derived_views:
+                for index in table.watchers:
                     index.stop()
 
-    def start_views(self) -> None:
+    def start_indexes(self) -> None:
         """Build the indexes of the class that is in charge."""
         release = self.releases.get(self.entry.version)
         if release and not self.conflict:
             for table in release.tables.values():
-                for index in table.derived_views:
+                for index in table.watchers:
                     # All versions of a table share one list of indexes.
                     if index.table is table:
                         index.start()

@@ -200,7 +200,7 @@ def swap_renamed(transition: Transition) -> None:
     chain like a -> b, b -> c: the swaps are disjoint, and a second call undoes them. Indexes would
     not match the swapped contents, so we stop them. They are rebuilt when they are next needed.
     """
-    transition.lineage.stop_views()
+    transition.lineage.stop_indexes()
     for first, other in transition.swaps:
         swap(transition.lineage.transaction.databases, first, other)
 

@@ -102,7 +102,7 @@ class Registry(MachineVersions):
         self._transaction.follow_level()
         for lineage in self.lineages.values():
             lineage.examine()
-            lineage.start_views()
+            lineage.start_indexes()
 
         offers: dict[str, dict[int, MachineOffer]] = {}
         for name, lineage in self.lineages.items():

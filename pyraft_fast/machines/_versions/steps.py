@@ -31,8 +31,9 @@ from pyraft_fast._store.agreement import MACHINES, read_value
 from pyraft_fast._store.computed import outdate
 from pyraft_fast._store.kinds import SPARE
 from pyraft_fast._store.store import Store
+from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._state.views import END
+from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
 from pyraft_fast.machines._versions.completion import is_unchanged
 from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
@@ -109,7 +110,7 @@ class MigrationSteps:
             self._announce_switch(lineage)
         elif lineage is not None and before.recorded_class != after.recorded_class:
             lineage.examine()
-            lineage.start_views()
+            lineage.start_indexes()
             if (lineage.active, lineage.conflict) != usable:
                 # Setting the same agreement makes the node look at its machines' commands again.
                 store.agree(store.agreement)
@@ -118,7 +119,7 @@ class MigrationSteps:
         """Tell the indexes, waiting callers, the feed and the node that the version has changed."""
         store = self._transaction.store
         if lineage is not None:
-            lineage.stop_views()
+            lineage.stop_indexes()
             store.tracker.listeners.touch(lineage.version_key)
         if self._transaction.feed is not None:
             self._transaction.feed.replaced()
@@ -149,19 +150,15 @@ class MigrationSteps:
 
         `items` is a flat list of (name, old value or its hash, new value).
         """
-        indexes = self._transaction.derived_views.get(store_name, ())
+        names = items[::3]
 
         def put(store: Store) -> None:
-            for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
-                if is_unchanged(stored := store.data.get(name), old):
-                    for index in indexes:
-                        index.note_old(name, stored)
+            for name, old, new in zip(names, items[1::3], items[2::3], strict=True):
+                if is_unchanged(store.data.get(name), old):
                     # Unlike an assignment, `keep` preserves the item's deadline.
                     store.data.keep(name, new)
 
-        self._databases.change(store_name, MIGRATE, put)
-        for index in indexes:
-            index.update(items[::3])
+        EncodedStore(store_name, self._transaction).rewrite(names, MIGRATE, put)
         return self._entry
 
     def _store_defaults(self, version: int, store_name: str, items: list[Any]) -> None:
@@ -218,7 +215,7 @@ class MigrationSteps:
         # Unlike `replace`, we cannot leave this to `_announce_switch`. `store_changes` updates all
         # running indexes, and those of the old class would decode the new class's values.
         if self._machine in self._lineages:
-            self._lineages[self._machine].stop_views()
+            self._lineages[self._machine].stop_indexes()
 
         for store_name, items in values.items():
             self._databases.enter(store_name + SPARE).data.update(items)

@@ -125,7 +125,7 @@ def test_an_index_follows_writes_while_it_is_built(small_steps: None, value: Any
     old = Bench(kind)
     old(lambda m: m.t.update({key: rng.randrange(50) for key in range(200)}))
     run = Bench(kind, before=old).migrate()
-    run.lineage.start_views()
+    run.lineage.start_indexes()
     steps = 0
     while run.store.background_jobs.do_some():
         steps += 1
@@ -286,7 +286,7 @@ def test_an_entry_made_from_a_generated_default_is_removed_again() -> None:
     old = Bench(machine({"t": dict[str, Line]}))
     old(lambda m: m.t.update(a=Line(item="pen")))
     run = Bench(machine({"t": dict[str, grown]}, {"order": Index("t", "id")}), before=old)
-    run(lambda m: m.t.derived_views[0].finish_build())
+    run(lambda m: m.t.watchers[0].finish_build())
     run(lambda m: m.t.update(a=grown(item="ink")))
     assert run(lambda m: m.order.count()) == 1
 

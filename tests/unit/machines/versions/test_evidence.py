@@ -85,7 +85,7 @@ def test_a_node_follows_the_writes_of_a_rollout_and_reads_each_item_once(monkeyp
         executor.store([store_change("m.t", {"a": stored}, {}, ())])  # the old release's write
         bench.versions.examine()
         assert (bool(bench.versions.conflicts()), len(fetched)) == (stored == "lost", fetches)
-    assert not bench.migrate().lineage.newest.tables["t"].derived_views
+    assert not bench.migrate().lineage.newest.tables["t"].watchers
 
 
 def test_only_operators_are_told_which_item_does_not_fit():

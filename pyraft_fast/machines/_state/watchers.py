@@ -1,9 +1,7 @@
-"""Lookup structures that each node derives from a table for itself, such as its indexes.
+"""The objects that hear of each change to a table's store, above all its indexes.
 
-Like a materialized view in SQL, a derived view follows its table. It is not replicated and not in
-snapshots. After a start or a migration the node builds it between commands, and a write that needs
-it sooner builds the rest. So the result of a write never depends on how far a node has come. A read
-does the same, or gets TryAgain if the table is large.
+An `EncodedStore` has a list of watchers, and reports to them. All versions of a machine's class
+share that list, so it may hold stopped indexes of other versions.
 """
 
 import gc
@@ -13,17 +11,50 @@ from typing import Any, Final
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast.errors import NeedsServingThread, TryAgain
 
-# Only migrations use these two. The progress of converting a table runs from 0 to END. In old logs
-# that number is a cursor through the hashes of the item names, and `_legacy` hashes READ_NAMES
-# names in one step.
-END: Final = 1 << 32
-READ_NAMES: Final = 1 << 14
 # An index's `_refresh` prefetches its items into the CPU's cache. A build passes this many at once.
 CACHED_ITEMS: Final = 64
 
 
-class DerivedView:
-    """A structure that is derived from the StoredDict `table`, and follows its changes.
+class StoreWatcher:
+    """Hears of a store's changes. A subclass implements `update`, and whichever others it needs.
+
+    `table` is the StoredDict whose commands use this watcher. If it is None, nobody calls `start`
+    or `check`.
+    """
+
+    def __init__(self, table: Any = None) -> None:
+        self.table = table
+
+    def note_old(self, name: str, stored: Any) -> None:
+        """Hear of the value, or None, that a change takes out of the store. `update` follows."""
+
+    def update(self, names: Iterable[str]) -> None:
+        """Hear that these items may have been set, changed or removed."""
+        raise NotImplementedError
+
+    def check(self) -> None:
+        """Raise CommandError if the table must not get the running write's changes.
+
+        The transaction calls this once all changes are known, so that a unique index can refuse.
+        """
+
+    def start(self) -> None:
+        """Hear that the class of `table` is in charge."""
+
+    def stop(self) -> None:
+        """Hear that the store's contents are being replaced, which no `update` will report."""
+
+    def restart(self) -> None:
+        """Hear that the store has been emptied."""
+
+
+class DerivedIndex(StoreWatcher):
+    """A lookup structure that each node derives for itself from the StoredDict `table`.
+
+    It is not replicated and not in snapshots. After a start or a migration the node builds it
+    between commands, and a write that needs it sooner builds the rest. So the result of a write
+    never depends on how far a node has come. A read does the same, or gets TryAgain if the table is
+    large.
 
     It is stopped at first, is built in short steps after `start`, and is then kept up to date by
     `update`. A subclass implements `_clear` and `_refresh`, and calls `finish_build` before a
@@ -31,20 +62,18 @@ class DerivedView:
     """
 
     def __init__(self, table: Any) -> None:
-        self.table = table
+        super().__init__(table)
         self._is_started = False
         self._steps: Iterator[None] | None = None  # while it is being built
         self._missed: set[str] | None = None  # items that have changed meanwhile
-        # Code that changes the store calls `note_old` and `update` on each view in this list. All
-        # versions of the machine's class share it, so it may hold stopped views of other versions.
-        table.derived_views.append(self)
+        table.watchers.append(self)
 
     def _clear(self) -> None:
         """Forget all items."""
         raise NotImplementedError
 
     def _build(self, names: list[str]) -> Iterator[None]:
-        """Add these items to an empty view, and yield between steps."""
+        """Add these items to an empty index, and yield between steps."""
         for start in range(0, len(names), thresholds.index_step_items):
             step = names[start : start + thresholds.index_step_items]
             for at in range(0, len(step), CACHED_ITEMS):
@@ -55,12 +84,6 @@ class DerivedView:
         """Bring some distinct items up to date, which may be new, changed or gone."""
         raise NotImplementedError
 
-    def check(self) -> None:
-        """Raise CommandError if the table must not get the running write's changes.
-
-        The transaction calls this once all changes are known, so that a unique index can refuse.
-        """
-
     def stop(self) -> None:
         """Follow the table no longer, since its contents were replaced."""
         if self._is_started:
@@ -69,7 +92,7 @@ class DerivedView:
             self._clear()
 
     def start(self) -> None:
-        """Build the view in the node's spare time. The node is not ready until then."""
+        """Build the index in the node's spare time. The node is not ready until then."""
         if not self._is_started:
             self._is_started = True
             if self.table.data:
@@ -82,13 +105,13 @@ class DerivedView:
                 jobs.add(self._step)
 
     def restart(self) -> None:
-        """Start over because the table has been emptied. A stopped view stays stopped."""
+        """Start over because the table has been emptied. A stopped index stays stopped."""
         if self._is_started:
             self.stop()
             self.start()
 
     def _all_steps(self, missed: set[str]) -> Iterator[None]:
-        """Build the view, and then catch up with the items that have changed meanwhile."""
+        """Build the index, and then catch up with the items that have changed meanwhile."""
         # `dict.keys` bypasses the keyspace's own iteration, which would record a use of all keys.
         yield from self._build([*dict.keys(self.table.data)])
         # From now on `update` applies changes at once, so `missed` can only shrink.
@@ -119,9 +142,6 @@ class DerivedView:
                 gc.enable()
         return self._steps is not None
 
-    def note_old(self, name: str, stored: Any) -> None:
-        """Hear of the value, or None, that a change takes out of the store. `update` follows."""
-
     def update(self, names: Iterable[str]) -> None:
         """Follow a change to these items in the store, or note them for the end of the build."""
         if self._missed is not None:
@@ -130,13 +150,13 @@ class DerivedView:
             self._refresh(dict.fromkeys(names))
 
     def finish_build(self) -> None:
-        """Finish the build now, because the running command needs the view.
+        """Finish the build now, because the running command needs the index.
 
         A read of a large table gets TryAgain instead of stalling the node, provided that the node
         runs background jobs which will finish it.
         """
         table = self.table
-        table.check_scan_limit()  # for `migrate`, using a view counts as a scan of the table
+        table.check_scan_limit()  # for `migrate`, using an index counts as a scan of the table
         if not self._is_started or self._steps is not None:
             if table.transaction.in_direct_read():  # where a signal handler could interrupt a step
                 raise NeedsServingThread
