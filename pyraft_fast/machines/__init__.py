@@ -27,7 +27,7 @@ Each folder imports only those above it:
 The modules beside them connect machines to a node:
 
     _machines      registers the classes, and has `_instance` create their objects
-    _command       puts a method into the handler table, with `_preparation`, `_command_run` and
+    _command       puts a method into the handler table, with `_preparation`, `_runners` and
                    `_waiting`
     _refusal       the mistakes in a class for which a node does not start
     _reading       runs other functions like reads, for the next four modules

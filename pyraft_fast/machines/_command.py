@@ -2,14 +2,14 @@
 
 The server knows only handlers: functions of a node and a list of words, with properties and hooks
 that `mark` attaches. A `MachineCommand` builds those for a method such as `Orders.add`. It has a
-`CommandRun` for each version, and a `VersionSwitch` that picks the one in charge.
+`CommandRunner` for each version, and a `VersionSwitch` that picks the one in charge.
 
 A read goes from its handler to the switch. A caller's write uses only the handler's hooks:
 
 1. On the caller's node, the hook `prepare` validates and completes the arguments.
 2. The hook `noop` may try the write there, in a *dry run* that stores nothing. If the write would
    change nothing, the server answers it like a read, with the same proof that its data are current.
-3. Otherwise it goes to the leader, whose *executor* asks the switch for the run.
+3. Otherwise it goes to the leader, whose *executor* asks the switch for the runner.
 
 The handler of a write is itself called only by code that takes it from the handler table.
 """
@@ -24,10 +24,10 @@ from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes import repairs
-from pyraft_fast.machines._command_run import make_run
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.version_switch import VersionSwitch
 from pyraft_fast.machines._preparation import Preparation, refuse_newer_parameters
+from pyraft_fast.machines._runners import make_runner
 from pyraft_fast.machines._versions.call_types import write_checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -39,7 +39,7 @@ NO_LIMIT: Final = 0
 
 
 class MachineCommand:
-    """One command of a machine on one node, with a `CommandRun` for each version that has it."""
+    """One command of a machine on one node, with a `CommandRunner` for each version that has it."""
 
     def __init__(
         self,
@@ -62,15 +62,15 @@ class MachineCommand:
         # All versions share one entry in the handler table. So if any of them is a write, the
         # command is registered as one, even while a version in which it is a read is in charge.
         self._is_write = any(method.is_write for method in self._methods.values())
-        self.runs = {
-            version: make_run(lineage, lineage.releases[version], method, executor, note_unknown)
+        self.runners = {
+            version: make_runner(lineage, lineage.releases[version], method, executor, note_unknown)
             for version, method in self._methods.items()
         }
         self._arguments_min = {version: method.least for version, method in self._methods.items()}
         check_count = partial(refuse_newer_parameters, lineage, self._methods)
         self._is_repair = self.newest.function is repairs.repair_items
         self._switch = VersionSwitch(
-            name, lineage, executor, self.runs, self._arguments_min, check_count
+            name, lineage, executor, self.runners, self._arguments_min, check_count
         )
 
     def register(self) -> None:
@@ -129,7 +129,7 @@ class MachineCommand:
     def _handler(self, version: int) -> Handler:
         """Build one version's handler. It is a plain function, so that it can carry properties."""
         method = self._methods[version]
-        run = self.runs[version]
+        runner = self.runners[version]
         methods = self._methods.values()
         transaction = self._transaction
         switch = self._switch
@@ -141,7 +141,7 @@ class MachineCommand:
             # That would change only one node, so it raises here.
             transaction.tracker.check_write(method.name)
             check_access(machine, "W")
-            return run.write(node, words)
+            return runner.write(node, words)
 
         def read(node: Any, words: Words) -> Any:
             check_access(machine, "R")
@@ -183,7 +183,7 @@ class MachineCommand:
             former_codes=partial(self._lineage.old_logs.former_codes, shape, method),
         )
         if method.is_write:  # a log entry needs no `check_write`
-            mark(handler, applied=self.runs[version].write)
+            mark(handler, applied=self.runners[version].write)
 
     def _dry_run(self, node: Any, words: Words) -> Any:
         """Try a write on this node. Returns its answer, or NotImplemented if it needs the log.
@@ -197,7 +197,7 @@ class MachineCommand:
         change nothing, so a dry run often saves a log entry. In return, `@write` requires that
         chance does not decide whether such a write changes anything.
         """
-        run = self._switch.find(words)
+        runner = self._switch.find(words)
         method = self._methods[self._lineage.active]
 
         # `executor.idle` names the writes whose last call changed nothing. The executor updates it
@@ -216,7 +216,7 @@ class MachineCommand:
         # `with_words` carries over where the call has come from, and its tracing context. The
         # executor's `guard` runs it under a time limit. If the guard suspects the call of having
         # brought down a node, it returns NotImplemented without trying it.
-        answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
+        answer = self._executor.guard.dry_run(runner.dry_run, with_words(words, logged))
 
         # This call changes something, so stop trying until one changes nothing again, or for a
         # write that waits, until the next entry. Otherwise all calls that are queued behind it

@@ -187,7 +187,7 @@ class Machines:
             command = MachineCommand(name, lineage, self._executor, self._note_unknown)
             command.register()
             self._node.worker.handler[name] = command.spec()
-            self._earlier_levels.add(lineage, name, command.runs)
+            self._earlier_levels.add(lineage, name, command.runners)
             if name in lineage.newest.methods:
                 self.methods[name] = command.newest
                 self.pinned_names[name] = command.newest.pinned

@@ -11,7 +11,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import NothingYet
-from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._execution.runner import CommandRunner
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._waiting import waiting
 
@@ -72,9 +72,9 @@ def _as_read(
 
     def block_caller(words: Words, nothing: NothingYet) -> Wait:
         # We pass no executor, which only supervises writes and the reads of remote callers.
-        return waiting(lineage, run, None, words, nothing)
+        return waiting(lineage, runner, None, words, nothing)
 
-    run = CommandRun(
+    runner = CommandRunner(
         lineage.transaction,
         lineage.newest.machine,
         look.__name__,
@@ -87,4 +87,4 @@ def _as_read(
         True,  # it may wait
         admit,
     )
-    return lambda: run.read([look.__name__])
+    return lambda: runner.read([look.__name__])

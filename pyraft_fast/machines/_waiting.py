@@ -15,13 +15,13 @@ from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._execution.runner import CommandRunner
 from pyraft_fast.machines._versions.lineage import Lineage
 
 
 def waiting(
     lineage: Lineage,
-    run: CommandRun,
+    runner: CommandRunner,
     executor: MachineExecutor | None,
     words: Words,
     nothing: NothingYet,
@@ -32,27 +32,27 @@ def waiting(
     `nothing` has the arguments of `self.wait()`. A condition of `node.until` has no `executor`.
     Raises CommandError if the command may not wait.
     """
-    transaction = run.transaction
+    transaction = runner.transaction
     # `read_set` lists the items that the command has read. It is None without `waits=True`.
     if transaction.read_set is None:
         # `timer_writes` names the hidden writes that run timers. They never have `waits`, so
         # marking the timer's own command would not help.
-        if is_write and executor is not None and run.name in executor.timer_writes:
+        if is_write and executor is not None and runner.name in executor.timer_writes:
             raise CommandError("a write cannot wait while a timer runs it: set another timer")
         kind = "write" if is_write else "read"
-        raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
+        raise CommandError(f"{runner.name} has to wait: mark it @{kind}(waits=True)")
 
     # A change wakes all blocked reads that can finish. A write may consume the item that it waited
     # for (`takes`), so writes with the same `share` are woken one at a time. They have the same
     # share if their words are equal, or if they call one command and name the same `line`. `room`
     # says how many to wake: 1 if the command could now finish on this node, or else 0.
-    share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
+    share = str(words) if nothing.line is None else (runner.name, repr(nothing.line))
     return Wait(
         _keys_to_await(lineage, transaction.read_set),
         nothing.seconds,
-        run.answer(nothing.otherwise),
+        runner.answer(nothing.otherwise),
         takes=is_write,
-        room=lambda key, value: int(_can_finish(run, executor, words, is_write)),
+        room=lambda key, value: int(_can_finish(runner, executor, words, is_write)),
         share=share,
     )
 
@@ -73,7 +73,7 @@ def _keys_to_await(lineage: Lineage, items_read: Iterable[Any]) -> set[Any]:
 
 
 def _can_finish(
-    run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool
+    runner: CommandRunner, executor: MachineExecutor | None, words: Words, is_write: bool
 ) -> bool:
     """Whether a blocked command could finish now."""
     try:
@@ -81,11 +81,11 @@ def _can_finish(
         # crashing the next. We skip it for a read from this process (PROGRAM): if that crashes the
         # node, its caller dies too, and cannot send it elsewhere.
         if executor is None or (source_of(words) is PROGRAM and not is_write):
-            answer = run.read(words)
+            answer = runner.read(words)
         elif is_write:
-            answer = executor.guard.dry_run(run.dry_run, words)
+            answer = executor.guard.dry_run(runner.dry_run, words)
         else:  # a remote read that hangs must not take down one node after another
-            answer = executor.guard.run_remote_read(run, words)
+            answer = executor.guard.run_remote_read(runner, words)
     except Exception:  # wake the caller, so that it gets the error
         return True
     # The dry run of a write that would change something gives NotImplemented, so it counts too.

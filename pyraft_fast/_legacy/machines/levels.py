@@ -30,9 +30,9 @@ from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.shape import Shape
-from pyraft_fast.machines._command_run import parser_of
-from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._execution.runner import CommandRunner
 from pyraft_fast.machines._indexes.indexer import Indexer
+from pyraft_fast.machines._runners import parser_of
 from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_command
 from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.keys import has_several_spellings
@@ -93,16 +93,16 @@ class EarlierLevels:
         self._find = find
         self._note_unknown = note_unknown
         self._lineages: dict[str, Lineage] = {}
-        self._commands: list[tuple[Lineage, Release, Method, CommandRun]] = []
+        self._commands: list[tuple[Lineage, Release, Method, CommandRunner]] = []
         self._restoring = contextlib.ExitStack()
 
-    def add(self, lineage: Lineage, name: str, runs: dict[int, CommandRun]) -> None:
+    def add(self, lineage: Lineage, name: str, runners: dict[int, CommandRunner]) -> None:
         """Register the versions of a command."""
         self._lineages = {**self._lineages, lineage.name: lineage}
-        for version, run in runs.items():
+        for version, runner in runners.items():
             release = lineage.releases[version]
             keep_fingerprints(release.legacy.shape, release.methods[name])
-            self._commands.append((lineage, release, release.methods[name], run))
+            self._commands.append((lineage, release, release.methods[name], runner))
         lineage.transaction.level = 0  # so that the next command calls `enter`
 
     def enter(self, level: int) -> None:
@@ -115,20 +115,24 @@ class EarlierLevels:
             self._use_level11_codecs(lineages)
         if rules.AGREEMENTS <= level < EXACT_CLASSES:
             self._use_codecs(lineages, former_type if level < OWN_CODECS else level9_type)
-        for lineage, _, method, run in self._commands:
+        for lineage, _, method, runner in self._commands:
             is_unasked = level == LEVEL_MIN and rules.UNASKED in lineage.entry.former
             if level == COMPUTED_WRITES or is_unasked:
                 traits = method.answer.traits
                 if traits.may_show_bools and not traits.is_unknown_to_msgspec:
                     old = cache(partial(Level2ValueType, method.answer))
-                    self._replace(run, answer=partial(_kept_answer, lineage, run, old, run.answer))
+                    self._replace(
+                        runner, answer=partial(_kept_answer, lineage, runner, old, runner.answer)
+                    )
         if level >= COMPUTED_WRITES or not lineages:
             return
         for lineage in lineages:
             self._replace(lineage, __class__=EarlierLineage)
         if level < rules.AGREEMENTS:  # as at every start, so this must be quick
-            for _, _, method, run in self._commands:
-                self._replace(run, admit=partial(_refuse, method) if method.is_write else run.admit)
+            for _, _, method, runner in self._commands:
+                self._replace(
+                    runner, admit=partial(_refuse, method) if method.is_write else runner.admit
+                )
             return
         transaction = lineages[0].transaction
         resets = transaction.resets
@@ -157,12 +161,12 @@ class EarlierLevels:
                     if not has_several_spellings(keys):
                         self._replace(table, spellings=None)
                     self._replace(table, key_form=keys, value_codec=level11_type(table.form))
-        for _, _, method, run in self._commands:
-            self._replace(run, form=level11_type(method.answer))
+        for _, _, method, runner in self._commands:
+            self._replace(runner, form=level11_type(method.answer))
             if any(form.differs_at_level_11 for form in method.forms):
                 reader = partial(_level11_reader, self._note_unknown, method)
                 readers = [*map(reader, method.parameters)]
-                self._replace(run, readers=readers, more=method.more and reader(method.more))
+                self._replace(runner, readers=readers, more=method.more and reader(method.more))
 
     def _use_codecs(self, lineages: list[Lineage], old: Callable[[ValueType], ValueType]) -> None:
         """Store and answer as an earlier release does, and read arguments as release 0.9 does."""
@@ -180,30 +184,30 @@ class EarlierLevels:
                         key_form=with_old_nan_check(old(table.key_form)),
                         value_codec=old(table.form),
                     )
-        for _, _, method, run in self._commands:
+        for _, _, method, runner in self._commands:
             reader = partial(_level9_reader, self._note_unknown, method)
             self._replace(
-                run,
+                runner,
                 form=old(method.answer),
                 readers=[*map(reader, method.parameters)],
                 more=method.more and reader(method.more),
             )
 
     def _adapt_command(
-        self, lineage: Lineage, release: Release, method: Method, run: CommandRun, level: int
+        self, lineage: Lineage, release: Release, method: Method, runner: CommandRunner, level: int
     ) -> None:
         old = VALUE_TYPES[level]
         self._replace(
-            run,
+            runner,
             answer=old(method.answer).answer,
             readers=[_reader(method, parameter, old) for parameter in method.parameters],
             more=method.more and _reader(method, method.more, old),
         )
         if level < rules.COMPLETE_VALUES:
-            self._replace(run, default_check=None)
+            self._replace(runner, default_check=None)
         if level < rules.MACHINE_CATALOG:
             needed = level_of(release.legacy.shape)
-            self._replace(run, admit=partial(_admit, lineage, release, method, needed))
+            self._replace(runner, admit=partial(_admit, lineage, release, method, needed))
 
     def _adapt_state(self, release: Release, level: int) -> None:
         fields, empties, old = release.machine._fields, release.shape.empties, VALUE_TYPES[level]
@@ -269,7 +273,11 @@ class EarlierLevels:
 
 
 def _kept_answer(
-    lineage: Lineage, run: CommandRun, old: Callable[[], Any], new: Callable[[Any], Any], value: Any
+    lineage: Lineage,
+    runner: CommandRunner,
+    old: Callable[[], Any],
+    new: Callable[[Any], Any],
+    value: Any,
 ) -> Any:
     """A state from level 2 keeps that level's answers, such as OK for True inside a tuple.
 
@@ -277,7 +285,7 @@ def _kept_answer(
     """
     transaction = lineage.transaction
     is_replicated = transaction.store.level == LEVEL_MIN and transaction.tracker.is_applying
-    is_kept = not (run.is_typed or is_replicated) and rules.UNRECORDED in lineage.entry.former
+    is_kept = not (runner.is_typed or is_replicated) and rules.UNRECORDED in lineage.entry.former
     return old().answer(value) if is_kept else new(value)
 
 

@@ -10,8 +10,8 @@ from pyraft_fast._store.kinds import SPARE
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
+from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words

@@ -41,7 +41,7 @@ from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.deltas import short_delta, store_delta
 from pyraft_fast.machines._execution.interfaces import SwitchSteps
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
-from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._execution.runner import CommandRunner
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.in_flight import CallChanges, InFlight
 from pyraft_fast.machines._state.store_view import StoreView
@@ -58,7 +58,7 @@ SENDABLE_BYTES: Final = 1 << 20
 CAPTURED_CALLS_FIRST: Final = 1 << 62
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
-FindRun: TypeAlias = Callable[[Words], CommandRun]
+FindRunner: TypeAlias = Callable[[Words], CommandRunner]
 
 
 class MachineExecutor(Executor):
@@ -81,7 +81,7 @@ class MachineExecutor(Executor):
         # The views of the machines that have only one version, by the name of their store.
         self._sole_views: dict[str, StoreView] = {}
         # By each usual spelling of a write's name, such as "shop.buy", "SHOP.BUY" or "shop.buy@2".
-        self.writes: dict[str, FindRun] = {}
+        self.writes: dict[str, FindRunner] = {}
         self._get_steps = get_steps
         self._rng = SeededRandom(0)
         self._calls = 0  # counts the calls, so that each gets other random numbers
@@ -101,7 +101,7 @@ class MachineExecutor(Executor):
         """Register a store of a machine that has one version, so that its view never changes."""
         self._sole_views[view.store_name] = view
 
-    def add_write(self, spelling: str, find: FindRun, schema_checksum: int) -> None:
+    def add_write(self, spelling: str, find: FindRunner, schema_checksum: int) -> None:
         """Register a write under one spelling of its name.
 
         The checksum covers its types, and shows the leader whether a sender has the same ones.
@@ -233,14 +233,14 @@ class MachineExecutor(Executor):
     def has_met_unknown(self) -> bool:
         return self._has_met_unknown
 
-    def _write_tentatively(self, run: CommandRun, words: list[Any]) -> object:
+    def _write_tentatively(self, runner: CommandRunner, words: list[Any]) -> object:
         """Run a write that a newer node will repeat if it meets fields that we do not know."""
-        run.is_tentative = True
+        runner.is_tentative = True
         try:
-            return run.write(None, words)
+            return runner.write(None, words)
         finally:
-            run.is_tentative = False
-            self._has_met_unknown = run.has_met_unknown
+            runner.is_tentative = False
+            self._has_met_unknown = runner.has_met_unknown
 
     def abort(self, error: RaftException) -> Result:
         """Clean up after an interrupted call, and make `error` its result."""
@@ -348,7 +348,9 @@ class MachineExecutor(Executor):
         share = wait.line or str(words)
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), wakes_singly, room, share)
 
-    def _callers_to_wake(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
+    def _callers_to_wake(
+        self, find: FindRunner, words: list[Any], key: object, value: object
+    ) -> int:
         """The number of blocked callers to wake: 1 if the write would now finish or fail.
 
         The server passes the changed `key` and its `value`, but the dry run needs neither.

@@ -9,7 +9,7 @@ from pyraft_fast.machines._values.value_type cimport ValueType
 cdef object PROGRAM, MISSING, loop_or_none, set_loop
 
 
-cdef class CommandRun:
+cdef class CommandRunner:
     cdef public MachineTransaction transaction
     cdef public object machine
     cdef list bindings, field_bindings, implicit_bindings

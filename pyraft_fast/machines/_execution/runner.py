@@ -1,7 +1,7 @@
 """Runs one call to a machine: a write, a read, or a dry run that shows if a write changes anything.
 
-A `CommandRun` parses the arguments, calls the method, encodes the answer, and only then commits the
-changes. An exception at any earlier point leaves the state untouched.
+A `CommandRunner` parses the arguments, calls the method, encodes the answer, and only then commits
+the changes. An exception at any earlier point leaves the state untouched.
 
 A method should behave alike in whichever thread it runs. So it gets fresh context variables and
 decimal settings, and does not see the thread's event loop. `_grant_loop` explains the
@@ -45,7 +45,7 @@ from pyraft_fast.protocol._tracing import enter_trace
 ArgumentReader: TypeAlias = Callable[[Any, bool], object]
 
 
-class CommandRun:
+class CommandRunner:
     """Runs one version of a machine's command on one node.
 
     - `function` is the method, which takes `machine` and then all arguments by position.
@@ -61,7 +61,7 @@ class CommandRun:
       catalog has no version yet, it assigns the class's version to a hidden field of the machine,
       as part of the running command. It returns whether it has done so.
 
-    `make_run` sets `pinned_name` and `default_check` afterwards, and the executor sets
+    `make_runner` sets `pinned_name` and `default_check` afterwards, and the executor sets
     `is_tentative`.
     """
 

@@ -11,11 +11,11 @@ cdef object PROGRAM
 @cython.final
 cdef class VersionSwitch:
     cdef object _name, _lineage, _check_count, _catalog, _machine_name
-    cdef object _active_entry, _run
+    cdef object _active_entry, _runner
     cdef Py_ssize_t _active, _newest_version, _arguments_min
     cdef Executor _executor
     cdef MachineTransaction _transaction
-    cdef dict _runs, _arguments_min_by_version
+    cdef dict _runners, _arguments_min_by_version
 
     cpdef find(self, words)
     cdef _follow_catalog(self, entry)

@@ -33,9 +33,9 @@ from pyraft_fast._store.kinds import SPARE
 from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
 from pyraft_fast.machines._versions.completion import is_unchanged
+from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.stores import swap

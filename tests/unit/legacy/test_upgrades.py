@@ -11,8 +11,8 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.server.versions import ReplayingVersions
 from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, read_agreement
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.conversion import END
 from pyraft_fast.machines._versions.steps import step_words
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch

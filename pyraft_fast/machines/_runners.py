@@ -1,6 +1,6 @@
-"""Builds the `CommandRun` that parses a call's arguments and runs one version of a method.
+"""Builds the `CommandRunner` that parses a call's arguments and runs one version of a method.
 
-`CommandRun` is compiled, and on the path of every call. So all that can be decided in advance is
+`CommandRunner` is compiled, and on the path of every call. So all that can be decided in advance is
 decided here, above all how little work each argument needs. A write's arguments were validated on
 its caller's node (`_preparation`), and need only be decoded. A read's must be validated too.
 """
@@ -15,7 +15,7 @@ from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
-from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._execution.runner import CommandRunner
 from pyraft_fast.machines._values.arguments import keeping_unknown
 from pyraft_fast.machines._versions.admission import admit
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -23,13 +23,13 @@ from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._waiting import waiting
 
 
-def make_run(
+def make_runner(
     lineage: Lineage,
     release: Release,
     method: Method,
     executor: MachineExecutor,
     note_unknown: Callable[..., None],
-) -> CommandRun:
+) -> CommandRunner:
     """Return the object that runs `method`, which belongs to the class of `release`."""
     transaction = lineage.transaction
     unparsed_classes = [_unparsed_class(method, parameter) for parameter in method.parameters]
@@ -37,9 +37,9 @@ def make_run(
     variadic_parser = None if method.more is None else parser_of(method, method.more, note_unknown)
 
     def block_caller(words: Words, nothing: NothingYet) -> Wait:
-        return waiting(lineage, run, executor, words, nothing, method.is_write)
+        return waiting(lineage, runner, executor, words, nothing, method.is_write)
 
-    run: CommandRun = CommandRun(
+    runner: CommandRunner = CommandRunner(
         transaction,
         release.machine,
         method.name,
@@ -56,10 +56,10 @@ def make_run(
     # This program's own callers use the newest class, and send this name. A read may answer them
     # with that class's objects, which is faster than plain data.
     if release is lineage.newest:
-        run.pinned_name = method.pinned
+        runner.pinned_name = method.pinned
     if method.is_write and release.version > 1:  # no migration leads to version 1
-        run.default_check = _missing_default_check(method)
-    return run
+        runner.default_check = _missing_default_check(method)
+    return runner
 
 
 def _unparsed_class(method: Method, parameter: Parameter) -> Any:
