@@ -39,23 +39,7 @@ class Conversion:
             self.spare.delete(name)
 
 
-class WrittenNames(StoreWatcher):
-    """Collects the names of the items that are written, in order.
-
-    It ignores `stop`, which can come before the switch: each run of `migrate` swaps the stores of
-    renamed tables on the leader, and swaps them back before any other command runs. It also ignores
-    that the table is cleared, since the step "move" skips the removed items.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.names: dict[str, None] = {}
-
-    def update(self, names: Iterable[str]) -> None:
-        self.names.update(dict.fromkeys(names))
-
-
-class TableConverter(Conversion):
+class TableConverter(Conversion, StoreWatcher):
     """The leader's work on a table before the switch. `source` names the old table's store.
 
     Items are converted in one of three ways:
@@ -64,28 +48,37 @@ class TableConverter(Conversion):
       the log. `begin_switch` converts the rest.
     - All at once in `begin_switch`, for a small machine.
     - On demand in `current`, if neither method was called, as in a rehearsal or a large `migrate`.
+
+    From `follow` to `close`, it watches the old table's writes. It ignores `stop`, which can come
+    before the switch: each run of `migrate` swaps the stores of renamed tables on the leader, and
+    swaps them back before any other command runs. It also ignores that the table is cleared, since
+    the step "move" skips the removed items.
     """
 
     def __init__(self, table: StoredDict, convert: Convert, source: str) -> None:
-        super().__init__(table)
+        Conversion.__init__(self, table)
+        StoreWatcher.__init__(self)
         self._convert = convert
         self._source = source
         self._transaction = table.transaction
         self._old = table.transaction.databases.enter(source).data
         # The names that have not been converted once yet. None until `follow` is called.
         self._todo: list[str] | None = None
-        self._written = WrittenNames()
-        self.dirty = self._written.names  # written since their value was sent
+        self.dirty: dict[str, None] = {}  # written since their value was sent
         self.values: dict[str, Any] = {}  # converted values that travel with the switch itself
 
     def follow(self) -> None:
         """Begin to convert ahead of the switch."""
         self._todo = list(dict.keys(self._old))
-        self._transaction.watchers.setdefault(self._source, []).append(self._written)
+        self._transaction.watchers.setdefault(self._source, []).append(self)
 
     def close(self) -> None:
         """Stop hearing of the table's writes. Call it once, and only after `follow`."""
-        self._transaction.watchers[self._source].remove(self._written)
+        self._transaction.watchers[self._source].remove(self)
+
+    def update(self, names: Iterable[str]) -> None:
+        """Note that the old class has written these items, so they need converting again."""
+        self.dirty.update(dict.fromkeys(names))
 
     @property
     def left(self) -> int:
