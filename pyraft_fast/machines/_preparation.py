@@ -18,7 +18,7 @@ from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._store.words import Words
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._values.arguments import CallIntake, has_unknown
+from pyraft_fast.machines._values.arguments import CallIntake
 from pyraft_fast.machines._versions.admission import check_pin
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -94,7 +94,7 @@ class Preparation:
         parameters = chain(method.parameters, repeat(method.more) if method.more else ())
         for word, parameter in zip(words[1:], parameters, strict=False):
             is_converted = bool(converted_classes & parameter.form.traits.all_classes)
-            if is_converted and has_unknown(parameter.read, word):
+            if is_converted and parameter.reader.has_unknown(word):
                 raise self._lineage.mismatch(method.name, max(self._methods), self._version)
 
 

@@ -16,7 +16,7 @@ from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.runner import CommandRunner
-from pyraft_fast.machines._values.arguments import keeping_unknown
+from pyraft_fast.machines._values.arguments import NoteUnknown
 from pyraft_fast.machines._versions.admission import admit
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
@@ -28,7 +28,7 @@ def make_runner(
     release: Release,
     method: Method,
     executor: MachineExecutor,
-    note_unknown: Callable[..., None],
+    note_unknown: NoteUnknown,
 ) -> CommandRunner:
     """Return the object that runs `method`, which belongs to the class of `release`."""
     transaction = lineage.transaction
@@ -73,15 +73,15 @@ def _unparsed_class(method: Method, parameter: Parameter) -> Any:
 
 
 def parser_of(
-    method: Method, parameter: Parameter, note_unknown: Callable[..., None]
+    method: Method, parameter: Parameter, note_unknown: NoteUnknown
 ) -> Callable[..., Any]:
     """Return `read`, which only decodes a word, or the intake's `accept`, which validates too."""
     if not method.is_write:
-        return parameter.read if parameter.intake is None else parameter.intake.accept
+        return parameter.reader.read if parameter.intake is None else parameter.intake.accept
     if not parameter.form.has_records:
-        return parameter.read
+        return parameter.reader.read
     # A newer caller's record may have fields that our class lacks. They must be stored too.
-    return keeping_unknown(parameter.read, parameter.form, note_unknown)
+    return parameter.reader.keeping_unknown(note_unknown)
 
 
 def _missing_default_check(method: Method) -> MissingDefaultCheck | None:

@@ -19,7 +19,7 @@ import msgspec
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.method import Parameter
 from pyraft_fast.machines._classes.shape import Shape
-from pyraft_fast.machines._values.arguments import intake_of, reading
+from pyraft_fast.machines._values.arguments import WordReader, intake_of
 from pyraft_fast.machines._values.building.tree import UnfilledBuilder
 from pyraft_fast.machines._values.codecs import Codec, Scalar
 from pyraft_fast.machines._values.plain import encode
@@ -64,7 +64,9 @@ def level11_parameter(command: str, parameter: Parameter) -> Parameter:
     form, where = level11_type(parameter.form), f"{command}: {parameter.name}"
     if form is parameter.form:
         return parameter
-    return parameter._replace(form=form, read=reading(form, where), intake=intake_of(form, where))
+    return parameter._replace(
+        form=form, reader=WordReader(form, where), intake=intake_of(form, where)
+    )
 
 
 def level11_shape(shape: Shape) -> Shape:

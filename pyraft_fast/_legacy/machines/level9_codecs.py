@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 from pyraft_fast._legacy.machines.level11_codecs import Level11Builder, level11_type
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.method import Parameter
-from pyraft_fast.machines._values.arguments import intake_of, reading
+from pyraft_fast.machines._values.arguments import WordReader, intake_of
 from pyraft_fast.machines._values.building.tree import TreeBuilder
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.differences import Comparison
@@ -73,7 +73,9 @@ def with_old_unions(command: str, parameter: Parameter) -> Parameter:
     if not any(isinstance(codec, Tagged) for codec in parameter.form.traits.codecs):
         return parameter
     form, where = _rebuilt_once(parameter.form), f"{command}: {parameter.name}"
-    return parameter._replace(form=form, read=reading(form, where), intake=intake_of(form, where))
+    return parameter._replace(
+        form=form, reader=WordReader(form, where), intake=intake_of(form, where)
+    )
 
 
 def _rebuilt_once(form: ValueType) -> ValueType:

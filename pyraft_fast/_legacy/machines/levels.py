@@ -38,7 +38,7 @@ from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.keys import has_several_spellings
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.arguments import reading
+from pyraft_fast.machines._values.arguments import WordReader
 from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.value_type import ValueType
@@ -335,7 +335,7 @@ def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any
     """The parser of a write's argument. Reads are not in the log, and use the current one."""
     if parameter.intake is not None and not method.is_write:
         return parameter.intake.accept
-    return reading(old(parameter.form), f"{method.name}: {parameter.name}")
+    return WordReader(old(parameter.form), f"{method.name}: {parameter.name}").read
 
 
 def _admit(lineage: Lineage, release: Release, method: Method, needed: int, called: str) -> bool:

@@ -15,15 +15,15 @@ from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
 from pyraft_fast.machines._values.conversions.state import ITEM_BYTES_MAX, too_large
 from pyraft_fast.machines._values.fingerprinted import decoder_of
-from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_ENCODE, LEGACY_STORE, Purpose
+from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_ENCODE, LEGACY_STORE, Purpose, Route
 from pyraft_fast.machines._values.value_type import ValueType
 
 SHARED: Final = "root", "codec", "kind", "title", "declared", "traits", "classes", "is_simple"
-UNFOLDED: Final = Purpose("stored", "zones", "no folds", "legacy")
-LIMITED: Final = Purpose("stored", "zones", "limits", "legacy")
-ANSWER: Final = Purpose("answer", "legacy")
-ARGUMENT: Final = Purpose("call", "argument", "legacy")
-TEXT: Final = Purpose("call", "argument", "text", "legacy")
+UNFOLDED: Final = Purpose(Route.STATE, "zones", "no folds", "legacy")
+LIMITED: Final = Purpose(Route.STATE, "zones", "limits", "legacy")
+ANSWER: Final = Purpose(Route.BARE, "legacy")
+ARGUMENT: Final = Purpose(Route.CALL, "argument", "legacy")
+TEXT: Final = Purpose(Route.CALL, "argument", "text", "legacy")
 
 
 def _has_json_keys(codec: Any) -> bool:

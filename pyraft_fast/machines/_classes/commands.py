@@ -28,7 +28,7 @@ from pyraft_fast.machines._classes.type_hints import (
     unsent_default,
     without_marker,
 )
-from pyraft_fast.machines._values.arguments import intake_of, reading
+from pyraft_fast.machines._values.arguments import WordReader, intake_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -154,7 +154,7 @@ class _SignatureReader:
             name=name,
             form=form,
             intake=intake_of(form, where),
-            read=reading(form, where),
+            reader=WordReader(form, where),
             is_needed=declared.default is declared.empty,
             former_name=None if stored is None else stored.name,
         )

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from pyraft_fast.machines._classes.machine import with_fresh_defaults
-from pyraft_fast.machines._values.arguments import ArgumentIntake
+from pyraft_fast.machines._values.arguments import ArgumentIntake, WordReader
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -22,14 +22,14 @@ class Parameter(NamedTuple):
 
     name: str
     form: ValueType
-    read: Callable[..., Any]  # turns a word into its value
+    reader: WordReader
     is_needed: bool  # it has no default
     intake: ArgumentIntake | None  # validates and completes arguments, if the type needs that
     former_name: str | None  # from its `Stored(name=...)`
 
     def parse_python(self, word: Any) -> Any:
         """Parse and validate an argument that comes from Python, and not from a Redis client."""
-        parse = self.read if self.intake is None else self.intake.accept
+        parse = self.reader.read if self.intake is None else self.intake.accept
         is_from_python = True
         return parse(word, is_from_python)
 

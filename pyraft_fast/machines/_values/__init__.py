@@ -10,7 +10,7 @@ annotation becomes a graph of *codecs*, one for each type in it:
        a *value*       <---------        its *data*       <--------
                          lift                              decode
 
-Each such pass is given a `Purpose`, whose flags say where the value goes and how strictly it is
+Each such pass is given a `Purpose`, which says where the value goes and how strictly it is
 checked. Start reading at `value_type`, through which other packages use all this.
 
     the interface         value_type, conversions/

@@ -1,3 +1,12 @@
+cimport cython
+
+from pyraft_fast.machines._values.purpose cimport Purpose
 from pyraft_fast.machines._values.value_type cimport ValueType
 
-cdef _read(ValueType value_type, word, is_typed, notes)
+
+@cython.final
+cdef class WordReader:
+    cdef ValueType _value_type
+    cdef str _what
+
+    cdef _read_noting(self, word, Purpose notes)

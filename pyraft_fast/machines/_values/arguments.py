@@ -5,8 +5,16 @@ more than once, and must get the same arguments each time. For example, `SHOP.AD
 logged with the id that this node has made.
 
 A word that was completed in this way is *prepared* (`conversions.words`). `ArgumentIntake` prepares
-the words of one parameter, and `CallIntake` those of a whole call. When the command runs, the
-function from `reading` turns each word into its value.
+the words of one parameter, and `CallIntake` those of a whole call. When the command runs,
+`WordReader` turns each word into its value.
+
+The rules of a reading depend on its occasion and on the sender. `is_typed` stands for a Python
+caller, who sends plain data, whereas a Redis client sends text.
+
+    occasion            Python caller     Redis client    checks constraints
+    the call arrives    NEW_ARGUMENT      NEW_TEXT        yes
+    its command runs    ARGUMENT          TEXT            no
+    a timer is read     TIMER_ARGUMENT                    yes
 """
 
 import threading
@@ -16,6 +24,7 @@ from typing import Any
 
 import msgspec
 
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.conversions.words import PREPARED
 from pyraft_fast.machines._values.messages import misfit
 from pyraft_fast.machines._values.plain import decode, encode
@@ -29,58 +38,61 @@ from pyraft_fast.machines._values.purpose import (
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
 
+# Takes an argument's type, its data with unknown fields, and its value.
+NoteUnknown = Callable[[ValueType, Any, Any], None]
 
-def reading(value_type: ValueType, what: str) -> Callable[..., Any]:
-    """Return a function that reads one word, and raises CommandError if it does not fit.
 
-    `what` names the parameter in that error. If the function is given the purpose `notes`, it
-    records there whether the word had unknown fields.
+class WordReader:
+    """Turns the words of one parameter into values. `what` names it in errors.
+
+    Its methods raise CommandError for a word that does not fit.
     """
 
-    def read(word: Any, is_typed: bool = False, notes: Purpose | None = None) -> Any:
+    def __init__(self, value_type: ValueType, what: str) -> None:
+        self._value_type = value_type
+        self._what = what
+
+    def read(self, word: Any, is_typed: bool = False) -> Any:
+        """Return a word's value."""
         try:
-            return _read(value_type, word, is_typed, notes)
+            return self._value_type.read(word, is_typed)
         except (msgspec.DecodeError, ValueError) as error:
-            raise misfit(
-                value_type.title, what, word, None if value_type.is_simple else error
-            ) from None
+            raise self._misfit(word, error) from None
 
-    return read
+    def has_unknown(self, word: Any) -> bool:
+        """Whether a Python caller's class has more fields than ours."""
+        notes = ARGUMENT.noting()
+        self._read_noting(word, notes)
+        return notes.has_unknown
 
+    def keeping_unknown(self, note: NoteUnknown) -> Callable[[Any, bool], Any]:
+        """Return a variant of `read` that reports unknown fields to `note`.
 
-def _read(value_type: ValueType, word: Any, is_typed: bool, notes: Purpose | None) -> Any:
-    if notes is None:
-        return value_type.read(word, is_typed)
-    return value_type.parse(word, notes)
+        A Python caller of another release may send fields that our class lacks. They must be kept
+        if the write stores the record.
+        """
+        notes = ARGUMENT.noting()  # it can be reused, since a node runs one write at a time
 
+        def read(word: Any, is_typed: bool = False) -> Any:
+            if not is_typed:
+                return self.read(word, False)
+            notes.has_unknown = False
+            value = self._read_noting(word, notes)
+            if notes.has_unknown:
+                note(self._value_type, self._value_type.data_in(word), value)
+            return value
 
-def keeping_unknown(
-    read: Callable[..., Any], value_type: ValueType, note: Callable[..., None]
-) -> Callable[..., Any]:
-    """Wrap a function from `reading`, so that it reports unknown fields.
+        return read
 
-    A Python caller of another release may send fields that our class lacks. We then call
-    `note(value_type, data, value)`, so that they can be kept if the write stores the record.
-    """
-    notes = ARGUMENT.noting()  # it can be reused, since a node runs one write at a time
+    def _read_noting(self, word: Any, notes: Purpose) -> Any:
+        try:
+            return self._value_type.parse(word, notes)
+        except (msgspec.DecodeError, ValueError) as error:
+            raise self._misfit(word, error) from None
 
-    def read_noting(word: Any, is_typed: bool = False) -> Any:
-        if not is_typed:
-            return read(word)
-        notes.has_unknown = False
-        value = read(word, True, notes)
-        if notes.has_unknown:
-            note(value_type, value_type.data_in(word), value)
-        return value
-
-    return read_noting
-
-
-def has_unknown(read: Callable[..., Any], word: Any) -> bool:
-    """Whether a Python caller's class has more fields than ours. Raises CommandError."""
-    notes = ARGUMENT.noting()
-    read(word, True, notes)
-    return notes.has_unknown
+    def _misfit(self, word: Any, error: Exception) -> CommandError:
+        value_type = self._value_type
+        return misfit(value_type.title, self._what, word, None if value_type.is_simple else error)
 
 
 class _ThreadNotes(threading.local):
@@ -96,10 +108,11 @@ class ArgumentIntake:
     def __init__(self, value_type: ValueType, what: str) -> None:
         self._value_type = value_type
         self._what = what
-        self._is_checked = value_type.has_limits or value_type.traits.has_validators
+        # Pydantic's validators count as constraints. A hook is a record's `__post_init__`.
+        self._has_constraints = value_type.has_limits or value_type.traits.has_validators
         self._has_hooks = any(record.post_init for record in value_type.traits.records)
         self._notes = _ThreadNotes()
-        self.has_checks = self._is_checked or self._has_hooks
+        self.has_checks = self._has_constraints or self._has_hooks
 
     def accept(self, word: Any, is_typed: bool) -> Any:
         """Return a word's value, after constraints and validators. Raises CommandError."""
@@ -117,35 +130,36 @@ class ArgumentIntake:
 
     def prepare(self, word: Any, is_typed: bool) -> Any:
         """Check a word, and return the word to log in its place. Raises CommandError."""
-        value_type = self._value_type
-        if value_type.is_prepared(word):  # its command has blocked, and is now submitted again
+        # The word's command has blocked, and is submitted again.
+        if self._value_type.is_prepared(word):
             return word
-        if not self.may_vary(word, is_typed):
-            if self._is_checked:
-                self.accept(word, is_typed)
-            return word
+        if self.may_vary(word, is_typed):
+            return self._completed(word, is_typed)
+        if self._has_constraints:
+            self.accept(word, is_typed)
+        return word
 
-        # Run the validators and factories now, and encode their result, together with any fields
-        # that only the caller's release knows.
+    def _completed(self, word: Any, is_typed: bool) -> Any:
+        """Run the validators and factories, and return a word with their result.
+
+        It keeps any fields that only the caller's release knows.
+        """
+        value_type = self._value_type
         notes = self._notes.purpose
         notes.has_unknown = False
         value = self._parse(word, notes if is_typed else NEW_TEXT)
+
+        # A prepared word is msgpack behind the prefix PREPARED. If the type takes bytes, a real
+        # argument could begin like that. Such a type gets an ordinary word, in which times keep
+        # only their offsets, and not the names of their zones.
+        has_prefix = not value_type.traits.takes_bytes
         try:
-            # The flag keeps the names of time zones, which only a prepared word can carry.
-            data = value_type.plain(value, not value_type.traits.takes_bytes)
+            data = value_type.plain(value, has_zones=has_prefix)
             if notes.has_unknown:
                 unknown = UnknownFields()
                 unknown.note(value_type, value_type.data_in(word), value)
                 data = unknown.restore(None, value_type, decode(encode(data)), value)
-
-            # A prepared word is msgpack behind the prefix PREPARED. If the type takes bytes, a real
-            # argument could begin like that. Such a type gets an ordinary word, in which times keep
-            # only their offsets, and not the names of their zones.
-            return (
-                value_type.word_with(data)
-                if value_type.traits.takes_bytes
-                else PREPARED + encode(data)
-            )
+            return PREPARED + encode(data) if has_prefix else value_type.word_with(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(value_type.title, self._what, word, error) from None
 

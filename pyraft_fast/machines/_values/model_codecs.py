@@ -43,7 +43,6 @@ from pyraft_fast.machines._values.purpose import (
     ENCODE,
     INNER_ARGUMENT,
     SHOW,
-    TIMER_ARGUMENT,
     Purpose,
 )
 from pyraft_fast.machines._values.pydantic_internals import EXTRA
@@ -75,7 +74,7 @@ class PydanticCodec(RecordCodec):
         # also count if a field at any depth is renamed (`takes_stored_names`): a Python caller then
         # sends the stored names, which pydantic could not read.
         names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
-        if purpose is TIMER_ARGUMENT:  # its instance lacks the fields that the class has gained
+        if purpose.is_timer:  # its instance lacks the fields that the class has gained
             names &= {field.stored_name for field, _ in self.fields if field.is_required}
         is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:

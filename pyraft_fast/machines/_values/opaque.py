@@ -27,7 +27,7 @@ from pyraft_fast.machines._values.iterators import listed
 from pyraft_fast.machines._values.opaque_records import OpaqueRecord, find_records
 from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
-from pyraft_fast.machines._values.purpose import INSPECT, Purpose, UnknownFieldsKeeper
+from pyraft_fast.machines._values.purpose import Purpose, UnknownFieldsKeeper
 
 RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
 # The occurrences of one unknown field: the data of each record that has it, and its value there.
@@ -161,7 +161,7 @@ class Opaque(PseudoScalar):
     def _data_of(self, value: Any, purpose: Purpose) -> Any:
         """Return a value's data. Secrets are in the clear, unless an operator inspects them."""
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
-            return MASK if purpose is INSPECT else plain(value.get_secret_value())
+            return MASK if purpose.is_masked else plain(value.get_secret_value())
         # This is raw input, such as the text of an `HttpUrl`, which is data already.
         if type(value) is str and self.is_string:
             return value

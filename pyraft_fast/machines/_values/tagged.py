@@ -143,11 +143,10 @@ class Tagged(Choice):
         A stored pair may not. If a newer release has added `date` to the union, its ("date",
         "2027-05-01") must not pass for a `list[str]`.
 
-        An answer may be tried even if it is a pair. We test `is_answer` because some answers are
-        encoded like the state, and so have `is_stored` too. A strict pass verifies data that
-        `lower` has just made, so it always demands a tag.
+        An answer may be tried even if it is a pair. A strict pass verifies data that `lower` has
+        just made, so it always demands a tag.
         """
-        is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
+        is_tagged = purpose.is_state and _is_pair(data)
         return not (purpose.is_strict or is_tagged)
 
     def member(self, data: Any) -> Codec:

@@ -2,8 +2,14 @@
 """The codec of dicts inside a value.
 
 Most of the care goes into keys. A record or a set lowers to a dict or a list, which cannot be a
-key, so we use the JSON text of those data. An argument's keys are restricted further, since they go
-into the log.
+key, so we use the JSON text of those data. A call goes into the log, whose dicts can have only str,
+int and bytes as keys. So a key is spelled in one of two ways:
+
+    key            in a call          in the state and in answers
+    Point(1, 2)    '{"x":1,"y":2}'    '{"x":1,"y":2}'
+    (1, 2)         '[1,2]'            (1, 2)
+    1.5            '1.5'              1.5
+    None           'null'             None
 
 If two different keys came back from the state as one, an item would vanish in silence. So
 `check_keys` refuses to store such keys, and `lift` refuses to load compound keys that have become
@@ -119,35 +125,49 @@ class MapCodec(Codec):
 
     def _lower_key(self, key: Any, purpose: Purpose) -> Any:
         """Return a key's data, or their text if they cannot be a key."""
+        if purpose.is_call:
+            return self._lower_call_key(key, purpose)
         # A local answer keeps its scalars as objects. A compound key may become JSON, so it is
         # lowered as for a remote caller.
         data = self._key.lower(
             key, RETURN if purpose.is_local and self._has_compound_keys else purpose
         )
-        # A call goes into the log, whose dicts cannot have None as a key, so it sends "null". The
-        # state holds such a key as it is, and needs no escape.
-        if self._escapes_null and purpose.is_call:
+        if type(data) is not str:
+            return data if _is_hashable(data) else to_json(data)
+        # The state has its own check, and a Redis client gets the key as it is.
+        if purpose.is_returned:
+            self._refuse_false_json(key, data)
+        return data
+
+    def _lower_call_key(self, key: Any, purpose: Purpose) -> Any:
+        """Return a key as the log can hold it."""
+        data = self._key.lower(key, purpose)
+        if self._escapes_null:
             return escape_null(data)
         if type(data) is str:
-            if self._has_compound_keys and data.startswith(("[", "{")):
-                self._refuse_misread(key, purpose)
+            self._refuse_false_json(key, data)
+            return data
+        if not _is_hashable(data):
+            return to_json(data)
+        if data is not None and not isinstance(data, (float, bool, tuple)):
             return data
 
+        # Sending the text is safe only if it reads back as the same key: in `float | str`, "1.5"
+        # would stay a string. Such a key is left as it is, for the log's encoder to refuse.
+        text = repr(data) if isinstance(data, float) else to_json(data)
         try:
-            hash(data)
-        except TypeError:
-            return to_json(data)
+            return text if self._lift_key(text, CALL) == key else data
+        except ValidationError:
+            return data
 
-        if purpose.is_call and (data is None or isinstance(data, (float, bool, tuple))):
-            # A dict in the log can have only str, int or bytes keys, so we send this key's text.
-            # That is safe only if it reads back as the same key: in `float | str`, "1.5" would stay
-            # a string. Such a key is left as it is, for the log's encoder to refuse.
-            text = repr(data) if isinstance(data, float) else to_json(data)
-            try:
-                return text if self._lift_key(text, CALL) == key else data
-            except ValidationError:
-                return data
-        return data
+    def _is_json(self, data: Any) -> bool:
+        """Whether a key's data are taken for the JSON of a compound key."""
+        return self._has_compound_keys and type(data) is str and data.startswith(("[", "{"))
+
+    def _refuse_false_json(self, key: Any, data: Any) -> None:
+        """Refuse a string key that would be taken for JSON, as "[a]" would in `str | Point`."""
+        if self._is_json(data) and self.key.fits(key):
+            losses.refuse(f"the key {key!r:.100} would be read as JSON: use only str as keys")
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if not isinstance(data, dict):
@@ -165,21 +185,22 @@ class MapCodec(Codec):
             raise ValidationError(f"keys of a dict {MERGED}")
         return items
 
-    def _refuse_misread(self, key: Any, purpose: Purpose) -> None:
-        """Refuse a string key that `_lift_key` would take for JSON, as in `str | Point`."""
-        # The state has its own check, and a Redis client gets the key as it is.
-        if (purpose.is_call or purpose.is_returned) and self.key.fits(key):
-            losses.refuse(f"the key {key!r:.100} would be read as JSON: use only str as keys")
+    def _lift_key(self, data: Any, purpose: Purpose) -> Any:
+        if self._is_json(data):
+            # JSON has turned scalars such as bytes into text, which only a call's pass converts
+            # back. So the state and answers borrow CALL.
+            return self._key.lift(from_json(data), purpose if purpose.is_call else CALL)
+        if purpose.is_call and self._escapes_null and type(data) is str:
+            data = unescape_null(data)
+        return self._key.lift(data, purpose)
 
-    def _lift_key(self, key: Any, purpose: Purpose) -> Any:
-        if type(key) is str and self._has_compound_keys and key.startswith(("[", "{")):
-            # JSON has turned scalars such as bytes into text. CALL converts those back, whereas a
-            # pass for the state or an answer would not decode their base64.
-            is_data = purpose.is_stored or purpose.is_answer
-            return self._key.lift(from_json(key), CALL if is_data else purpose)
-        if type(key) is str and self._escapes_null and purpose.is_call:
-            key = unescape_null(key)
-        return self._key.lift(key, purpose)
+
+def _is_hashable(data: Any) -> bool:
+    try:
+        hash(data)
+    except TypeError:
+        return False
+    return True
 
 
 def needs_null_escape(codec: Codec) -> bool:
