@@ -8,11 +8,12 @@ A plain assignment does not say whether an item keeps its deadline, so the write
 with `set` or `expire`. Earlier levels guess from the reads that the lookups note in `read_names`.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
 from typing import Any, Final
 
+from pyraft_fast._native._borrow import Loop
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.scans import ScannableView
@@ -47,7 +48,9 @@ class StoredDict(ScannableView):
         self.simple_kind = form.kind if form.is_simple else None
         self._unconstrained_class = None if form.has_limits else form.kind
 
-        self.has_read_items = False  # whether the running command has looped over `items()`
+        # Whether the running command has used `items()`, which counts as reading every item. At
+        # earlier levels, an item that was read keeps its expiry in `table[key] = count + 1`.
+        self.has_read_items = False
         self._has_long_items = False  # whether we have warned about a growing item
 
     # The methods of a dict
@@ -169,10 +172,10 @@ class StoredDict(ScannableView):
         return self.overlay is None
 
     def __iter__(self) -> Iterator[Any]:
-        return skipping_removed(self, self.keys_of(self.in_order()))
+        return self._loop_keys(False)
 
     def __reversed__(self) -> Iterator[Any]:
-        return skipping_removed(self, self.keys_of(self.in_order(backwards=True)))
+        return self._loop_keys(True)
 
     def __len__(self) -> int:
         self.note_full_scan()
@@ -219,6 +222,68 @@ class StoredDict(ScannableView):
 
     def __repr__(self) -> str:
         return repr(self.copy()) if self.transaction.is_open else f"<{self.store_name}>"
+
+    # Loops, and the work of the dict views
+
+    def _loop_keys(self, backwards: bool) -> Iterator[Any]:
+        keys = self.keys_of(self.in_order(backwards))
+        self.is_iterated = True
+        return skipping_removed(self, keys)
+
+    def loop_values(self, backwards: bool) -> Iterator[Any]:
+        """Iterate over the values."""
+        return self._loop(backwards, None)
+
+    def loop_items(self, backwards: bool) -> Iterator[tuple[Any, Any]]:
+        """Iterate over the pairs of key and value."""
+        self.has_read_items = True
+        if self.has_str_keys:
+            return self._loop(backwards, str)
+        if self.key_form.is_simple:  # such as ints
+            return self._loop(backwards, getattr(self.key_form, "key"))  # noqa: B009 - cpdef
+        # `read_key` raises TryAgain if another release has stored a key that we cannot read.
+        return self._loop(backwards, self.read_key)
+
+    def fetch_item(self, name: str) -> tuple[Any, Any]:
+        """Return the key and value of an existing item, as `items()` would."""
+        self.has_read_items = True
+        return name if self.has_str_keys else self.read_key(name), self.fetch(name)
+
+    def _loop(self, backwards: bool, key_of: Callable[[str], Any] | None) -> Iterator[Any]:
+        """Iterate over the values, or over the items if `key_of` turns names into keys.
+
+        The transaction holds each mutable value that is fetched, since the command may change it in
+        place. A search through a million items must not hold them all. So `Loop` inspects the
+        objects that a value consists of, and forgets it if the command has neither changed nor kept
+        it. Without `classes` it forgets none.
+        """
+        names = self.in_order(backwards)
+        may_forget = self._has_inspectable_values() and not self._needs_unchanged_values()
+        classes = self.form.classes if may_forget else None
+        self.is_iterated = True
+        return Loop(self, names, key_of, classes, self.form.traits.immutable_classes)
+
+    def _has_inspectable_values(self) -> bool:
+        """Whether the transaction holds values of this type, and `Loop` can see their changes."""
+        if self.form.is_fixed:  # they cannot change in place, and so are not held
+            return False
+        if self.form.traits.is_opaque:  # they have a mutable class that we cannot look into
+            return False
+        if not self.form.traits.has_changing_hashables:
+            return True
+        # An opaque class with a hash may change in place too. But up to level 9, it counts as
+        # immutable: `value_codec` then lacks this trait, and may even be fixed.
+        return not (self.value_codec.is_fixed or self.value_codec.traits.has_changing_hashables)
+
+    def _needs_unchanged_values(self) -> bool:
+        """Whether the running command must hold even the values that it does not change."""
+        # While one machine calls another through `self.other(...)`, a savepoint refers to every
+        # value that it might have to restore.
+        if self.transaction.savepoint is not None:
+            return True
+        # If stored items lack a generated default, a write in the pipeline must store those that it
+        # has seen, or the next decoding would make up other values.
+        return self.is_incomplete and self.overlay is not None
 
     # Expiry
 

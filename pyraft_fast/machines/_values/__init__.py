@@ -25,7 +25,7 @@ checked. Start reading at `value_type`, through which other packages use all thi
     finding losses        losses, readback, differences, undeclared_attributes, equality, notices,
                           growth, messages
     calls                 arguments, answer
-    a machine's dicts     table, dict_views (here, because codecs must recognize them)
+    a machine's dicts     table, dict_views
 
 These rules always hold:
 
