@@ -22,6 +22,7 @@ from pyraft_fast.machines._values.hints import (
     without_metadata,
 )
 from pyraft_fast.machines._values.models import missing
+from pyraft_fast.machines._values.stored import has_stored
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -42,7 +43,7 @@ def hint_with_stored(function: Any, name: str, hint: Any, where: str) -> Any:
     `Stored(name=...)` sets the name by which the data identify a class in a union.
     """
     annotated = hints_of(function, where, has_extras=True).get(name)
-    return annotated if "Stored(" in repr(annotated) else hint
+    return annotated if has_stored(annotated) else hint
 
 
 def field_form(

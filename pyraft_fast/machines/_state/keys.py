@@ -230,10 +230,9 @@ class KeyedView(StoreView):
         Only the items that `migrate` has written itself are sure to have keys of the new type.
         """
         if name not in self.assigned_names and name not in self.changes:
-            # Each reason begins with a path, which is like "orders.keys()" if it concerns the keys.
-            for reason in self.misread[self.store_name]:
-                if reason.startswith(f"{self.store_name.partition('.')[2]}.keys()"):
-                    self.transaction.stop_migrate(Misread(reason))
+            for mismatch in self.misread[self.store_name]:
+                if mismatch.is_in_keys:
+                    self.transaction.stop_migrate(Misread(mismatch.reason))
         return name
 
     # Whether a name is in use

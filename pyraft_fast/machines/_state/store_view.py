@@ -17,7 +17,7 @@ import msgspec
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.encoding import encode_declared, encode_with_unknown
-from pyraft_fast.machines._state.migrate_signals import Misread
+from pyraft_fast.machines._state.migrate_signals import Mismatch, Misread
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.value_type import ValueType
@@ -38,7 +38,7 @@ class StoreView(EncodedStore):
         self.retyped: set[str] = set()
         # While `migrate` runs, the items that were stored with a type which the new class would
         # misread, each with the reasons. `migrate` may replace them, but fails if it reads them.
-        self.misread: dict[str, list[str]] = {}
+        self.misread: dict[str, list[Mismatch]] = {}
         # Whether items may lack a generated default, because the leader has yet to store them all.
         self.is_incomplete = False
 
@@ -84,8 +84,8 @@ class StoreView(EncodedStore):
         """
         # A value in `changes` was written by `migrate` itself, and so has the new type.
         if self.misread and name not in self.changes:
-            for reason in self.misread.get(name) or self.misread.get(self.store_name) or []:
-                self.transaction.stop_migrate(Misread(reason))
+            for mismatch in self.misread.get(name) or self.misread.get(self.store_name) or []:
+                self.transaction.stop_migrate(Misread(mismatch.reason))
 
         form = self.codec_of(name)
         notes = self.transaction.decoder_notes

@@ -67,6 +67,11 @@ def split_metadata(metadata: list[Any]) -> tuple[list[Any], Stored | None]:
     return rest, Stored(name=name, missing=missing) if found else None
 
 
+def has_stored(hint: Any) -> bool:
+    """Whether an annotation has a `Stored` at any depth, other than inside a class or an alias."""
+    return isinstance(hint, Stored) or any(map(has_stored, get_args(hint)))
+
+
 def misplaced() -> ValueError:
     """The error for a `Stored` that would have no effect."""
     return ValueError(

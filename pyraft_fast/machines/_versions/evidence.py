@@ -20,7 +20,7 @@ from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import records_in
 from pyraft_fast.machines._versions.annotation_advice import last_name
-from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._versions.losses import KEYS, Cause, Loss
 from pyraft_fast.machines._versions.release import Release
 
 EXACT_INT_MAX: Final = 2**53  # a float holds all ints up to this
@@ -102,7 +102,7 @@ def value_check(release: Release, field: str, doubts: Sequence[Loss]) -> Check:
     start = field + "[]" * (table is not None)
     by_cause = {doubt.cause: doubt for doubt in doubts}
     unfilled = [doubt for doubt in doubts if doubt.cause is Cause.UNFILLED]
-    has_other_keys = any(doubt.path == f"{field}.keys()" for doubt in doubts)
+    has_other_keys = any(doubt.path == field + KEYS for doubt in doubts)
 
     def confirmed(name: str) -> Loss | None:
         if table is not None and has_other_keys:

@@ -20,11 +20,10 @@ from pyraft_fast.machines._versions.annotation_advice import (
     last_name,
     renamed_class_advice,
 )
-from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._versions.losses import KEYS, Cause, Loss
 from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, is_bare, record_fields
 from pyraft_fast.machines._versions.strict_comparison import differences, retyped, undeclared
 
-KEYS: Final = ".keys()"
 # Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack. We
 # ignore the mark except for `bytes`, since any other bare value can be told from msgpack.
 WRAPPED: Final = "NewType of "

@@ -277,7 +277,7 @@ def with_remedy(loss: Loss, release: Release, field: str, stored: Type) -> str:
         dropping = f"delete all of it with drops=[{field!r}]"
         return f"{loss}; declare it again, carry it over with @converts, or {dropping}"
     is_table = field in release.tables
-    has_other_keys = is_table and loss.path.startswith(f"{field}.keys()")
+    has_other_keys = is_table and loss.is_in_keys_of(field)
     if is_table != (TABLE in stored) or has_other_keys:  # a converter changes only values
         remedy = (
             f"keep {field} as it was, fill a field with another name from it in `migrate`, and "

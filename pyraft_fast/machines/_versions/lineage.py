@@ -33,6 +33,7 @@ from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.problems import Problem
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Schema
+from pyraft_fast.machines._versions.verdicts import Conflict
 from pyraft_fast.machines._versions.view_setup import block_retyped_fields, set_up_views
 
 # The machines that a node adds by itself, while it needs them.
@@ -55,7 +56,7 @@ class Program(Protocol):
     is_copy: bool
 
     def awaited_by(self, lineage: Lineage) -> str: ...
-    def conflict_of(self, lineage: Lineage, release: Release) -> tuple[str, str]: ...
+    def conflict_of(self, lineage: Lineage, release: Release) -> Conflict: ...
     def abandoned(self) -> list[str]: ...
 
 

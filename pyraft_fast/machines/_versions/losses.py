@@ -1,7 +1,9 @@
 """One way in which a class would lose or misread stored data, as comparisons of types report it."""
 
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+KEYS: Final = ".keys()"  # the step in a path that leads from a dict to its keys
 
 
 class Cause(Enum):
@@ -29,6 +31,10 @@ class Loss(NamedTuple):
     advice: str = ""
     other: str = ""  # a second path
     was_opaque: bool = False  # the stored type is one whose structure we could not see
+
+    def is_in_keys_of(self, field: str) -> bool:
+        """Whether it concerns the keys of a machine's dict, and not the values."""
+        return self.path.startswith(field + KEYS)
 
     def __str__(self) -> str:
         joint = ". " if self.cause is Cause.RENAMED else "; "

@@ -115,9 +115,9 @@ class MigrateWrite:
                 release.tables[name].conversion = converter
             for view in views:
                 view.is_incomplete = False  # the conversions supply the generated defaults
-            for name, reasons in misread.items():
+            for name, mismatches in misread.items():
                 view = release.view_of(name)
-                view.misread[view.store_name if name in release.tables else name] = reasons
+                view.misread[view.store_name if name in release.tables else name] = mismatches
             transaction.begin(f"{self._lineage.name}.migrate", True, False)
             transaction.scan_items_max = items_max
             transaction.migrate_signal = None

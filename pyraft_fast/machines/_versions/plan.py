@@ -22,9 +22,10 @@ from pyraft_fast.machines._versions import (
     rename_verdicts,
 )
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Severity, Verdict, reasons_in
+from pyraft_fast.machines._versions.verdicts import Conflict, Severity, Verdict, reasons_in
 
 REASONS_SHOWN: Final = 3
 
@@ -116,25 +117,29 @@ def _may_remove(lineage: Lineage) -> bool:
     return release is not None and lineage.entry_for(release).schema != release.schema
 
 
-def conflict_of(lineage: Lineage, release: Release) -> tuple[str, str]:
-    """Return why a class must not use the state of its own version: for callers, and for operators.
-
-    Both texts are empty if it may.
+def conflict_of(lineage: Lineage, release: Release) -> Conflict:
+    """Return why a class must not use the state of its own version.
 
     A developer may change `price: int` to `price: str`, and forget to raise the version. That node
     then refuses the machine's commands, while nodes with the old class go on serving.
     """
     plan = Plan(lineage, release)
     refusals = [verdict for verdict in plan.verdicts if verdict.severity is Severity.REFUSED]
-    losses = [loss for verdict in refusals for loss in verdict.losses][:REASONS_SHOWN]
-    if not losses:
-        question = "" if lineage.next or lineage.awaited() else plan.open_question()
-        if question or not refusals:
-            return question, question
-        reason = refusals[0].reasons[0]
-        summary = f"{lineage.name} has data that this release cannot use; {SEE_STATUS}"
-        return summary if refusals[0].quotes_data else reason, reason
+    if losses := [loss for verdict in refusals for loss in verdict.losses]:
+        return Conflict.public(_other_fields_text(lineage, release, losses[:REASONS_SHOWN]))
+    if not (lineage.next or lineage.awaited()) and (question := plan.open_question()):
+        return Conflict.public(question)
+    if not refusals:
+        return Conflict.public("")
 
+    reason = refusals[0].reasons[0]
+    if not refusals[0].quotes_data:
+        return Conflict.public(reason)
+    return Conflict(f"{lineage.name} has data that this release cannot use; {SEE_STATUS}", reason)
+
+
+def _other_fields_text(lineage: Lineage, release: Release, losses: list[Loss]) -> str:
+    """Word the refusal of a class whose types do not fit those that its version has stored."""
     advice = "For any other change," if losses[0].advice else "Undo the change, or"
     text = (
         f"{lineage.name} was stored with other fields than this program's version "
@@ -149,4 +154,4 @@ def conflict_of(lineage: Lineage, release: Release) -> tuple[str, str]:
             ". If only Python has changed, first run this program with release 0.11 on the "
             "earlier Python, and send RAFT.UPGRADE"
         )
-    return text, text
+    return text

@@ -41,7 +41,7 @@ from pyraft_fast.machines._versions.rename_verdicts import keeping_name
 from pyraft_fast.machines._versions.status import VersionStatus
 from pyraft_fast.machines._versions.steps import MigrationSteps, Step
 from pyraft_fast.machines._versions.timer_reads import TimerReader
-from pyraft_fast.machines._versions.verdicts import Severity, reasons_in
+from pyraft_fast.machines._versions.verdicts import Conflict, Severity, reasons_in
 
 
 class Registry(MachineVersions):
@@ -118,7 +118,7 @@ class Registry(MachineVersions):
         refused = (one for one in self.lineages.values() if one.conflict and not one.next)
         return [*dict.fromkeys(lineage.conflict_details for lineage in refused)]
 
-    def conflict_of(self, lineage: Lineage, release: Release) -> tuple[str, str]:
+    def conflict_of(self, lineage: Lineage, release: Release) -> Conflict:
         """Judge a class for its lineage, which cannot import the plan."""
         return conflict_of(lineage, release)
 

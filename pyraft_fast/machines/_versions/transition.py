@@ -2,6 +2,7 @@
 
 from functools import cached_property
 
+from pyraft_fast.machines._state.migrate_signals import Mismatch
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.carry_over import is_rollback
@@ -86,7 +87,7 @@ class Transition:
         names = sorted(self.old_entry.schema.keys() - self.migrated)
         return [name for name in names if not field_losses(self.release, name, self.old_entry)]
 
-    def misread_fields(self) -> dict[str, list[str]]:
+    def misread_fields(self) -> dict[str, list[Mismatch]]:
         """The fields that the new class declares with a type that does not fit, with the reasons.
 
         `migrate` may clear or replace those, but must not read them. That includes dropped fields,
@@ -97,8 +98,11 @@ class Transition:
             *(converter.source for converter in self.converters.values()),
         }
         names = filter(self.holds, sorted(self.release.schema.keys() - converted))
-        reasons = {name: field_losses(self.release, name, self.old_entry) for name in names}
-        return {name: [*map(str, found)] for name, found in reasons.items() if found}
+        return {
+            name: [Mismatch(str(loss), loss.is_in_keys_of(name)) for loss in losses]
+            for name in names
+            if (losses := field_losses(self.release, name, self.old_entry))
+        }
 
     # What `migrate` has done. These look at its write, which must be open and settled.
 

@@ -55,6 +55,18 @@ class Verdict(NamedTuple):
     quotes_data: bool = False
 
 
+class Conflict(NamedTuple):
+    """Why a class must not use the state of its own version. Both texts are empty if it may."""
+
+    for_callers: str
+    for_operators: str  # may quote stored data
+
+    @classmethod
+    def public(cls, text: str) -> Conflict:
+        """A conflict that quotes no data, so that callers may see all of it."""
+        return cls(text, text)
+
+
 def refused(path: str, *reasons: str, fate: Fate = Fate.MISREAD) -> Verdict:
     """A verdict that keeps the class from using the state."""
     return Verdict(path, fate, Severity.REFUSED, reasons)
