@@ -10,7 +10,7 @@ class Loop:
         table: Any,
         names: Iterator[str],
         key_of: Callable[[str], Any] | None,
-        records: list[type] | None,
+        records: tuple[type, ...] | None,
         leaves: tuple[type, ...],
     ) -> None: ...
     def __iter__(self) -> Loop: ...

@@ -39,7 +39,7 @@ class MutabilityTraits(TypeContents):
         # The list is valid only without `has_changing_hashables`.
         absence_markers = UnsetType, type(missing())  # msgspec's UNSET and pydantic's MISSING
         hashable_classes = [codec.cls for codec in self.opaque if not codec.is_mutable]
-        self.immutable_classes = (*absence_markers, *hashable_classes)
+        self.immutable_classes: tuple[type, ...] = (*absence_markers, *hashable_classes)
 
 
 def _allows_setattr(cls: type) -> bool:
