@@ -3,6 +3,7 @@
 import io
 import os
 import random
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -217,6 +218,7 @@ def test_recovery_survives_a_power_loss_at_every_step(seed: int, with_snapshot: 
             try:
                 attempt(disk)
             except PowerLoss:
+                seen.add("cut twice")
                 disk.lose_power()
             disk.crash_at = None
             if rescue.is_unfinished("/f", NID, disk):
@@ -228,23 +230,27 @@ def test_recovery_survives_a_power_loss_at_every_step(seed: int, with_snapshot: 
         else:
             seen.add("new")
         check_new("/f", disk, 8 if with_snapshot else 0)
-    assert seen >= {"old", "on the way"}
+    assert seen >= {"old", "on the way", "cut twice"}
 
 
 @pytest.mark.parametrize("operation", ["create", "write", "sync", "rename", "sync folder"])
-@pytest.mark.parametrize("calls", range(1, 14, 3))
-def test_an_operation_that_fails_can_be_repeated(operation: str, calls: int) -> None:
-    disk = prepared(calls, True)
-    disk.fail(operation, calls)
-    try:
-        attempt(disk)
-    except StorageError:
-        disk.failures.clear()
+def test_an_operation_that_fails_can_be_repeated(operation: str) -> None:
+    """Each call of the operation fails in turn, until the recovery makes no more calls."""
+    for calls in count(1):
+        disk = prepared(calls, True)
+        disk.fail(operation, calls)
+        try:
+            attempt(disk)
+        except StorageError:
+            assert len(disk.faults) == 1
+        else:
+            assert not disk.faults, "the recovery has ignored an error"
+            break
         begun = rescue.is_unfinished("/f", NID, disk)
         if begun or rescue.examine("/f", NID, disk).identity.cluster == OLD:
             attempt(disk)
-    disk.failures.clear()
-    check_new("/f", disk, 8)
+        check_new("/f", disk, 8)
+    assert calls > 1, "no call has failed"
 
 
 def test_a_full_disk_leaves_everything_as_it_was() -> None:

@@ -487,6 +487,7 @@ def test_a_transfer_that_cannot_be_read_back_starts_over(monkeypatch):
 
 def test_a_transfer_survives_a_power_loss_at_any_step():
     data = sent(FakeDisk())
+    outcomes = set()
     for at in range(1, 40):
         disk = FakeDisk(at)
         disk.crash_at = at
@@ -507,6 +508,8 @@ def test_a_transfer_survives_a_power_loss_at_any_step():
             receive_again(disk, data)
         else:
             assert found.meta == meta()
+        outcomes.add(done)
+    assert outcomes == {False, True}, "the cuts must reach from the first step to beyond the last"
 
 
 def receive_again(disk: FakeDisk, data: bytes) -> None:

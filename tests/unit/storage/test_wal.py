@@ -413,6 +413,7 @@ def test_a_writer_that_waited_in_vain_makes_a_segment_itself():
     disk = Gated()
     disk.fail("sync")
     taken = taken_while_one_is_made(disk)
+    assert len(disk.faults) == 1
     assert len([call for call in disk.calls if call.startswith("create")]) == 2
     assert disk.size(taken.fd) == SEGMENT_BYTES
     assert disk.listdir(FOLDER) == [taken.path.rpartition("/")[2]]

@@ -212,7 +212,7 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
     base = disk.steps
     scenario(driver, seed)
     total = disk.steps
-    crashes = 0
+    crashes = second_crashes = 0
     for at in range(1 + seed % stride, total + 1, stride):
         disk = FakeDisk(seed * 1000 + at)
         driver = Driver(disk, 4096)
@@ -227,6 +227,7 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
         try:
             driver.open()
         except PowerLoss:
+            second_crashes += 1
             disk.lose_power()
         else:
             disk.crash_at = None
@@ -236,6 +237,7 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
         driver.open()
         crashes += 1
     assert total > base
+    assert second_crashes > 0
     return crashes
 
 
@@ -267,6 +269,14 @@ def begun_to_replace(seed: int) -> Driver:
 @pytest.mark.parametrize("count", [0, 1, 3])
 def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: int) -> None:
     """Later entries follow the surviving ones, in a segment whose header says otherwise."""
+    at = 1
+    while crashes_while_deleting(seed, count, at):
+        at += 1
+    assert at > 1, "the power has never failed"
+
+
+def crashes_while_deleting(seed: int, count: int, at: int) -> bool:
+    """Check the log after a power loss at step `at`, and return whether the deletion got so far."""
     driver = begun_to_replace(seed)
     disk = driver.disk
     state = HardState(2, "", 9)
@@ -276,13 +286,14 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
     driver.append(state, [], driver.log.last + 1)
     driver.sync()
     driver.compact(10)
-    disk.crash_at = disk.steps + disk.random.randrange(1, 6)
+    disk.crash_at = disk.steps + at
     with contextlib.suppress(PowerLoss):
         driver.wal.delete_old()
         following = driver.log.last + 1
         driver.append(state, [record(following, 2, b"z" * 5000)], following)
         driver.compact(11)
         driver.wal.delete_old()
+    has_crashed = disk.is_dead
     disk.lose_power()
     found = driver.open()
     assert found.last >= 9 + 2 * count
@@ -290,6 +301,7 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
     fill(driver, 3, 2)
     driver.close()
     driver.open()
+    return has_crashed
 
 
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
@@ -323,11 +335,12 @@ def test_any_operation_may_fail(operation, calls):
     disk = FakeDisk(calls)
     driver = opened(disk, 4096)
     disk.fail(operation, calls)
-    try:
-        scenario(driver, calls + 40)
-    except StorageError:
-        driver.wal.close() if not driver.wal._dead else None
-    disk.failures.clear()
+    with pytest.raises(StorageError):
+        for seed in range(calls + 40, calls + 50):  # one scenario may make too few calls
+            scenario(driver, seed)
+    assert len(disk.faults) == 1
+    if not driver.wal._dead:
+        driver.wal.close()
     disk.lose_power()
     driver.open()
     fill(driver, 3, driver.log.state.term + 1)
