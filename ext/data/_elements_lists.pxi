@@ -134,6 +134,17 @@ def between(items, Py_ssize_t start, Py_ssize_t stop, /):
     return found
 
 
+def has_only(items, frozenset kinds not None, /):
+    """Whether each element has exactly one of these types."""
+    known = None
+    for item in items:
+        if type(item) is not known:
+            known = type(item)
+            if known not in kinds:
+                return False
+    return True
+
+
 cdef bint check_deques() except -1:
     """Whether deques are laid out as deque_layout.h says."""
     global _deques_are_known

@@ -130,15 +130,25 @@ cdef object long_word(const char* data, Py_ssize_t size):
 
 def make_raw(value, int depth, /):
     """Return `value`, with its long texts raw at this depth. Lists and dicts change in place."""
+    return with_raw(value, depth)
+
+
+cdef object with_raw(object value, int depth):
+    cdef Py_ssize_t at
     if depth == 0:
         is_long = type(value) is str and PyUnicode_GET_LENGTH(value) >= RAW_BYTES_MIN
         if is_long and not PyUnicode_IS_ASCII(value) and escaped_round_trips(value):
             return RawText(escaped_encode(value))
     elif type(value) is list:
-        value[:] = [make_raw(item, depth - 1) for item in <list> value]
+        for at, item in enumerate(<list> value):
+            raw = with_raw(item, depth - 1)
+            if raw is not item:
+                value[at] = raw
     elif type(value) is dict:
         for key, item in (<dict> value).items():
-            value[key] = make_raw(item, depth - 1)
+            raw = with_raw(item, depth - 1)
+            if raw is not item:
+                value[key] = raw
     return value
 
 

@@ -9,20 +9,17 @@
 
 cdef extern from "msgpack_bytes.h":
     Py_ssize_t end_of_value(const unsigned char* data, Py_ssize_t at, Py_ssize_t size)
-    bint is_text_lead(int lead)
-    uint64_t get_be(const unsigned char* at, int width)
 
 cdef extern from "word_text.h":
     object word_text(const char* data, Py_ssize_t size)
 
+include "stream_bytes.pxi"
+
 cdef enum:
     HEAD_VALUES = 3  # before an entry's words
     SPARE_BYTES_MAX = 256
-    # First bytes of msgpack values. Those for wider lengths and numbers follow each.
-    FIXINT_END = 0x80
+    # First bytes of msgpack arrays. That for a wider length follows the second.
     FIXARRAY = 0x90
-    UINT_8 = 0xCC
-    STR_8 = 0xD9
     ARRAY_16 = 0xDC
 
 
@@ -57,16 +54,6 @@ cdef inline Py_ssize_t start_of(EntryBlock block, Py_ssize_t index) noexcept:
     return block.ends[index - 1] if index else 0
 
 
-cdef inline uint64_t read_number(const unsigned char* data, Py_ssize_t* at) noexcept:
-    cdef int lead = data[at[0]]
-    at[0] += 1
-    if lead < FIXINT_END:
-        return lead
-    cdef int width = 1 << (lead - UINT_8)
-    at[0] += width
-    return get_be(data + at[0] - width, width)
-
-
 cdef inline Id read_id(const unsigned char* data, Py_ssize_t* at) noexcept:
     cdef uint64_t ms = read_number(data, at)
     return Id(ms, read_number(data, at))
@@ -74,15 +61,14 @@ cdef inline Id read_id(const unsigned char* data, Py_ssize_t* at) noexcept:
 
 cdef object read_word(EntryBlock block, Py_ssize_t* at, bint keeps_raw):
     cdef Py_ssize_t start = at[0]
-    cdef int lead = block.data[start]
-    at[0] = end_of_value(block.data, start, block.size)
-    if not is_text_lead(lead):  # only a program can have added it
+    if not is_text_lead(block.data[start]):  # only a program can have added it
+        at[0] = end_of_value(block.data, start, block.size)
         return unpackb(block.data[start : at[0]])
 
-    start += 1 if lead < STR_8 else 1 + (1 << (lead - STR_8))
-    if keeps_raw and at[0] - start >= RAW_BYTES_MIN:
-        return long_word(<const char*> block.data + start, at[0] - start)
-    return word_text(<const char*> block.data + start, at[0] - start)
+    cdef Word word = read_text(block.data, at)
+    if keeps_raw and word.size >= RAW_BYTES_MIN:
+        return long_word(word.data, word.size)
+    return word_text(word.data, word.size)
 
 
 cdef inline Id id_at(EntryBlock block, Py_ssize_t index) noexcept:

@@ -1,10 +1,24 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
-"""The byte-by-byte work of the RDB format: checksums, LZF decompression and element encoding."""
+"""The byte-by-byte work of the RDB format: checksums, LZF, listpacks and strings."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cython cimport final, internal
 from libc.stdint cimport uint64_t
 
+cdef extern from "word_text.h":
+    object word_text(const char* data, Py_ssize_t size)
+
+cdef enum:
+    SAME_FIELDS = 2  # flag of a stream entry with the same field names as the first in its node
+
+
+cdef inline int back_length_bytes(Py_ssize_t size) noexcept:
+    """The size of the length field that follows a listpack's element of `size` bytes."""
+    return 1 + (size > 127) + (size >= 16383) + (size >= 2097151) + (size >= 268435455)
+
+
+include "_rdb_read.pxi"
 include "_rdb_write.pxi"
 
 cdef uint64_t POLYNOMIAL = 0x95AC9329AC4BC9B5  # Jones, reflected

@@ -1,15 +1,12 @@
 # Encodes the elements of large values. DUMP blocks other clients, so this has to be fast.
 
 from cpython.float cimport PyFloat_AS_DOUBLE
-from cpython.list cimport PyList_GET_ITEM
-from cpython.long cimport PyLong_AsUnsignedLongLongMask
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
-from cpython.tuple cimport PyTuple_GET_ITEM
 from cpython.unicode cimport PyUnicode_DATA, PyUnicode_GET_LENGTH
-from cython cimport final, internal
-from libc.string cimport memcpy
+from libc.string cimport memcmp, memcpy
 
 from pyraft_fast._native._raw_text cimport RawText
+from pyraft_fast._native._streams cimport EntryBlock
 
 cdef extern from "Python.h":
     bint PyUnicode_IS_COMPACT_ASCII(object text)
@@ -17,11 +14,13 @@ cdef extern from "Python.h":
 cdef extern from "platform.h":
     uint64_t htole64(uint64_t value)
 
-cdef extern from *:
-    void __builtin_prefetch(const void* address)
+cdef extern from "escaped_utf8.h":
+    bytes escaped_encode(object text)
+    bint escaped_survives(object text)
+
+include "stream_bytes.pxi"
 
 cdef enum:
-    SAME_FIELDS = 2  # flag of a stream entry with the same field names as the first in its node
     FRAMING_BYTES_MAX = 10  # around one element
 
 
@@ -56,27 +55,19 @@ cdef class Output:
         for place in range(width - 1, -1, -1):
             self.little(value >> 8 * place, 1)
 
-    cdef inline int text(self, object text, bint in_listpack) except -1:
-        cdef bytes encoded
-        cdef const void* start
-        cdef Py_ssize_t size
+    cdef inline int text(self, object text) except -1:
+        """Write a raw text, or anything else as its str."""
         if type(text) is RawText:
-            start, size = (<RawText> text).data, (<RawText> text).size
-        elif type(text) is not str:
-            raise TypeError(f"expected str, got {type(text).__name__}")
-        elif PyUnicode_IS_COMPACT_ASCII(text):
-            start, size = PyUnicode_DATA(text), PyUnicode_GET_LENGTH(text)
-        else:
-            encoded = text.encode("utf-8", "surrogateescape")
-            start, size = PyBytes_AS_STRING(encoded), PyBytes_GET_SIZE(encoded)
-        self.reserve(size + FRAMING_BYTES_MAX)
-        if in_listpack:
-            self.listpack_string(start, size)
-        else:
-            self.string(start, size)
-        return 0
+            return self.string((<RawText> text).data, (<RawText> text).size)
+        if type(text) is not str:
+            text = str(text)
+        if PyUnicode_IS_COMPACT_ASCII(text):
+            return self.string(PyUnicode_DATA(text), PyUnicode_GET_LENGTH(text))
+        cdef bytes encoded = escaped_encode(text)
+        return self.string(PyBytes_AS_STRING(encoded), PyBytes_GET_SIZE(encoded))
 
-    cdef void string(self, const void* start, Py_ssize_t size) noexcept:
+    cdef inline int string(self, const void* start, Py_ssize_t size) except -1:
+        self.reserve(size + FRAMING_BYTES_MAX)
         if size < 1 << 6:
             self.big(size, 1)
         elif size < 1 << 14:
@@ -86,10 +77,12 @@ cdef class Output:
             self.big(size, 4)
         memcpy(self.data + self.size, start, size)
         self.size += size
+        return 0
 
-    cdef inline void listpack_string(self, const void* start, Py_ssize_t size) noexcept:
-        cdef Py_ssize_t began = self.size
+    cdef inline int listpack_word(self, Word word) except -1:
+        cdef Py_ssize_t began = self.size, size = word.size
         cdef int place, more
+        self.reserve(size + FRAMING_BYTES_MAX)
         if size < 64:
             self.little(0x80 | size, 1)
         elif size < 4096:
@@ -97,15 +90,16 @@ cdef class Output:
         else:
             self.little(0xF0, 1)
             self.little(size, 4)
-        memcpy(self.data + self.size, start, size)
+        memcpy(self.data + self.size, word.data, size)
         self.size += size
         self.elements += 1
         # The element's length follows it, 7 bits per byte, so that Redis can read backwards.
         size = self.size - began
-        more = (size > 127) + (size >= 16383) + (size >= 2097151) + (size >= 268435455)
+        more = back_length_bytes(size) - 1
         self.little(size >> 7 * more & 0x7F, 1)
         for place in range(more - 1, -1, -1):
             self.little(size >> 7 * place | 0x80, 1)
+        return 0
 
     cdef inline int listpack_number(self, uint64_t value, bint is_negative=False) except -1:
         self.reserve(FRAMING_BYTES_MAX)
@@ -136,68 +130,93 @@ def encode_elements(elements, /):
             out.reserve(8)
             out.little(bits, 8)
         else:
-            out.text(element if type(element) is str else str(element), False)
+            out.text(element)
     return PyBytes_FromStringAndSize(<char*> out.data, out.size)
 
 
-cdef inline bint has_same_fields(tuple entry, tuple first) except -1:
-    cdef Py_ssize_t at
-    if len(entry) != len(first):
-        return False
-    for at in range(1, len(entry), 2):
-        if entry[at] is not first[at] and entry[at] != first[at]:
+@cython.binding(True)  # otherwise Python reports a different signature
+def encode_texts(elements, /):
+    """Encode texts as RDB strings, back to back. Returns None if any element is something else.
+
+    That includes a str that would not come back the same, such as one with a lone surrogate.
+    """
+    cdef Output out = Output()
+    for element in elements:
+        is_text = escaped_survives(element) if type(element) is str else type(element) is RawText
+        if not is_text:
+            return None
+        out.text(element)
+    return PyBytes_FromStringAndSize(<char*> out.data, out.size)
+
+
+cdef inline Word next_word(EntryBlock block, Py_ssize_t* at) except *:
+    if not is_text_lead(block.data[at[0]]):  # only a program can have added it
+        raise TypeError("a stream has a field or a value that is not a str")
+    return read_text(block.data, at)
+
+
+cdef bint has_first_fields(
+    EntryBlock block, Py_ssize_t at, Py_ssize_t first_at, uint64_t pairs
+) except -1:
+    """Whether the entries whose words begin at these two positions have the same field names."""
+    cdef Word name, first_name
+    for _ in range(pairs):
+        name, first_name = next_word(block, &at), next_word(block, &first_at)
+        if name.size != first_name.size or memcmp(name.data, first_name.data, name.size):
             return False
+        next_word(block, &at)
+        next_word(block, &first_at)
     return True
 
 
 @cython.binding(True)  # otherwise Python reports a different signature
-def encode_stream_node(list entries not None, /):
+def encode_stream_node(EntryBlock block not None, /):
     """Encode a block of stream entries: its first id, then its listpack (see `_rdb.streams`).
 
-    An entry is a tuple (ms << 64 | sequence, field, value, ...). Raises ValueError for an empty
-    block or entry.
+    Raises TypeError unless each entry has pairs of texts.
     """
     cdef Output pack = Output(), out = Output()
-    cdef tuple entry, first
-    cdef uint64_t first_ms, first_sequence, ms, sequence
-    cdef Py_ssize_t at, before, size
+    cdef Py_ssize_t at = 0, first_at, before, size
+    cdef uint64_t ms, sequence, words
+    cdef Word name
     cdef bint is_same
-
-    # The objects are scattered in memory. Fetching them together is faster than one by one.
-    for at in range(len(entries)):
-        __builtin_prefetch(PyList_GET_ITEM(entries, at))
-    if not entries or not all(entries):
+    if block.count == 0:
         raise ValueError("a stream node needs entries")
-    for entry in entries:
-        for at in range(len(entry)):
-            __builtin_prefetch(PyTuple_GET_ITEM(entry, at))
 
-    first = entries[0]
-    first_ms = PyLong_AsUnsignedLongLongMask(first[0] >> 64)
-    first_sequence = PyLong_AsUnsignedLongLongMask(first[0])
-    pack.reserve(4096)
-    pack.size = 6  # the header is filled in last
-    pack.listpack_number(len(entries))
+    cdef uint64_t first_ms = read_number(block.data, &at)
+    cdef uint64_t first_sequence = read_number(block.data, &at)
+    cdef uint64_t first_words = read_number(block.data, &at)
+    first_at = at
+    pack.reserve(block.size)
+    pack.size = LISTPACK_HEADER_BYTES  # the header is filled in last
+    pack.listpack_number(block.count)
     pack.listpack_number(0)
-    pack.listpack_number(len(first) // 2)
-    for at in range(1, len(first), 2):
-        pack.text(first[at], True)
+    pack.listpack_number(first_words // 2)
+    for _ in range(first_words // 2):
+        pack.listpack_word(next_word(block, &at))
+        next_word(block, &at)
     pack.listpack_number(0)
 
-    for entry in entries:
-        before, is_same = pack.elements, has_same_fields(entry, first)
-        ms = PyLong_AsUnsignedLongLongMask(entry[0] >> 64)
-        sequence = PyLong_AsUnsignedLongLongMask(entry[0])
+    at = 0
+    while at < block.size:
+        ms = read_number(block.data, &at)
+        sequence = read_number(block.data, &at)
+        words = read_number(block.data, &at)
+        if words % 2:
+            raise TypeError("a stream has a field without a value")
+        is_same = words == first_words and has_first_fields(block, at, first_at, words // 2)
+
+        before = pack.elements
         pack.listpack_number(SAME_FIELDS if is_same else 0)
         pack.listpack_number(ms - first_ms, ms < first_ms)
         pack.listpack_number(sequence - first_sequence, sequence < first_sequence)
-        if is_same:
-            for at in range(2, len(entry), 2):
-                pack.text(entry[at], True)
-        else:
-            pack.listpack_number(len(entry) // 2)
-            for at in range(1, len(entry)):
-                pack.text(entry[at], True)
+        if not is_same:
+            pack.listpack_number(words // 2)
+        for _ in range(words // 2):
+            name = next_word(block, &at)
+            if not is_same:
+                pack.listpack_word(name)
+            pack.listpack_word(next_word(block, &at))
         pack.listpack_number(pack.elements - before)
 
     pack.reserve(1)
@@ -206,7 +225,7 @@ def encode_stream_node(list entries not None, /):
     pack.little(size, 4)
     pack.little(min(pack.elements, 0xFFFF), 2)
 
-    out.reserve(17 + FRAMING_BYTES_MAX + size)
+    out.reserve(17)
     out.big(16, 1)
     out.big(first_ms, 8)
     out.big(first_sequence, 8)

@@ -1,6 +1,7 @@
 """Decodes the small collections that Redis stores in a single string.
 
-    listpack   bytes (4)  count (2)  element its-length ...  0xFF           since Redis 5
+Listpacks, which Redis has used since version 5, are in `_native._rdb`. These are the other forms:
+
     ziplist    bytes (4)  last (4)  count (2)  previous-length element ...  0xFF
     intset     width (4)  count (4)  number ...
     zipmap     count  length key length spare value ...  0xFF               before Redis 2.6
@@ -16,8 +17,7 @@ from pyraft_fast.errors import BadPayload
 END: Final = 0xFF
 COUNT_UNKNOWN: Final = 0xFFFF
 SMALL: Final = [str(value) for value in range(128)]
-WIDTHS: Final = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}  # integer widths in a listpack
-ZIP_WIDTHS: Final = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}  # and in a ziplist
+ZIP_WIDTHS: Final = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}  # of integers in a ziplist
 
 
 def _uint(data: bytes, at: int, size: int) -> int:
@@ -31,61 +31,6 @@ def _shown(data: bytes, at: int, size: int) -> str:
 
 def _text(data: bytes, at: int, size: int) -> str:
     return data[at : at + size].decode("utf-8", "surrogateescape")
-
-
-def listpack(data: bytes, is_legacy: bool = False) -> list[str]:
-    """The elements of a listpack. With `is_legacy`, a short length field is not recognized."""
-    if not data:
-        return []
-    end, at = len(data) - 1, 6
-    if end < at or _uint(data, 0, 4) != end + 1 or data[end] != END:
-        raise BadPayload("a listpack has the wrong length")
-    found: list[str] = []
-    while at < end:
-        start, first = at, data[at]
-        if first < 0x80:
-            found.append(SMALL[first])
-            at += 1
-        elif first < 0xC0:
-            size = first & 0x3F
-            found.append(_text(data, at + 1, size))
-            at += 1 + size
-        elif first < 0xE0:
-            value = (first & 0x1F) << 8 | data[at + 1]
-            found.append(str(value if value < 4096 else value - 8192))
-            at += 2
-        elif first < 0xF0:
-            size = (first & 0x0F) << 8 | data[at + 1]
-            found.append(_text(data, at + 2, size))
-            at += 2 + size
-        elif first == 0xF0:
-            size = _uint(data, at + 1, 4)
-            found.append(_text(data, at + 5, size))
-            at += 5 + size
-        elif first in WIDTHS:
-            found.append(_shown(data, at + 1, WIDTHS[first]))
-            at += 1 + WIDTHS[first]
-        else:
-            raise BadPayload("a listpack has an unknown element")
-        size = at - start
-        # Some releases of Redis and Valkey leave out the 0 that begins these two length fields.
-        if (size == 16383 or size == 2097151) and at < end and data[at] and not is_legacy:
-            size -= 1
-        at += length_bytes(size)
-    if at != end or _uint(data, 4, 2) not in (len(found), COUNT_UNKNOWN):
-        raise BadPayload("a listpack has the wrong number of elements")
-    return found
-
-
-def length_bytes(size: int) -> int:
-    """Return the size of the length field that follows a listpack element of `size` bytes."""
-    if size <= 127:
-        return 1
-    if size < 16383:
-        return 2
-    if size < 2097151:
-        return 3
-    return 4 if size < 268435455 else 5
 
 
 def ziplist(data: bytes) -> list[str]:

@@ -157,7 +157,6 @@ def is_empty(data: bytes) -> bool:
 
 def _opened(data: bytes) -> bytes:
     """Verify the footer and return the bytes before it. Raises CommandError."""
-    check = int.from_bytes(data[-CHECK_BYTES:], "little")
-    if not version_of(data) or crc64(data[:-CHECK_BYTES]) != check:
+    if not version_of(data) or crc64(data):  # data followed by their own CRC have a CRC of 0
         raise CommandError(WRONG_FOOTER)
     return data[:-FOOTER_BYTES]

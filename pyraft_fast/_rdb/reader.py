@@ -9,15 +9,21 @@ Lengths are not trusted. Each is checked against the available bytes or a limit.
 
 import struct
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB, VALUE_BYTES_MAX
-from pyraft_fast._native._rdb import unpack
-from pyraft_fast._rdb.packed import listpack
+from pyraft_fast._native._rdb import listpack, read_short_strings, unpack
 from pyraft_fast.errors import BadPayload
 
 PIECE_BYTES: Final = MIB  # read from a file at a time
 More = Callable[[int], bytes]
+
+
+def valid_score(score: float) -> float:
+    """Return a score, or raise BadPayload if it is NaN."""
+    if score != score:
+        raise BadPayload("a score is not a number")
+    return score
 
 
 class RdbReader:
@@ -86,16 +92,14 @@ class RdbReader:
 
     def byte(self) -> int:
         """Read one byte."""
-        return self.take(1)[0]
+        if self._at == len(self._data) and not self._fill(1):
+            raise BadPayload("it ends early")
+        self._at += 1
+        return self._data[self._at - 1]
 
     def number(self, size: int) -> int:
         """Read a signed little-endian integer of `size` bytes."""
         return int.from_bytes(self.take(size), "little", signed=True)
-
-    def double(self) -> float:
-        """Read a binary double."""
-        value: float = struct.unpack("<d", self.take(8))[0]
-        return value
 
     def length(self) -> int:
         """Read a length. Raises BadPayload."""
@@ -130,13 +134,25 @@ class RdbReader:
 
     def text(self) -> str:
         """Read a string. Raises BadPayload."""
-        data, at = self._data, self._at
-        if at < len(data) and data[at] < 0x40 and not self.trouble:  # fast path for short strings
-            end = at + 1 + data[at]
-            if end <= len(data):
-                self._at = end
-                return data[at + 1 : end].decode("utf-8", "surrogateescape")
-        return self.blob().decode("utf-8", "surrogateescape")
+        found: str = self.texts(1)[0]
+        return found
+
+    def texts(self, count: int, has_scores: bool = False) -> list[Any]:
+        """Read `count` strings, each followed by a binary double if `has_scores`.
+
+        Raises BadPayload.
+        """
+        found: list[Any] = []
+        width = 2 if has_scores else 1
+        while len(found) < width * count:
+            if not self.trouble:  # short strings do not count against the budget
+                most = min(count - len(found) // width, len(self._data))
+                self._at = read_short_strings(self._data, self._at, most, has_scores, found)
+            if len(found) < width * count:
+                found.append(self.blob().decode("utf-8", "surrogateescape"))
+                if has_scores:
+                    found.append(valid_score(struct.unpack("<d", self.take(8))[0]))
+        return found
 
     def listpack(self) -> list[str]:
         """Read a string that holds a listpack, and return its elements. Raises BadPayload."""

@@ -14,11 +14,10 @@ Source: files written by redis-server.
 import struct
 from typing import Any, Final
 
-from pyraft_fast._rdb.packed import listpack
+from pyraft_fast._native._rdb import decode_stream_node
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast.errors import BadPayload
 
-DELETED, SAME_FIELDS = 1, 2  # flags of an entry
 SEQUENCE_MAX: Final = 2**64 - 1
 BLOCK_ENTRIES: Final = 100  # stream-node-max-entries
 BLOCK_BYTES: Final = 4096  # and stream-node-max-bytes
@@ -55,9 +54,12 @@ def read_stream(reader: RdbReader, version: int, shift_ms: int) -> list[Any]:
     for _ in range(reader.length()):
         first = reader.blob()
         packed = reader.blob()
-        if packed and len(first) != 16:
+        if not packed:
+            continue
+        if len(first) != 16:
             raise BadPayload("a stream has an id of the wrong length")
-        if packed and (block := _read_block(first, listpack(packed, reader.is_legacy))):
+        ms, sequence = _id(first)
+        if block := decode_stream_node(ms, sequence, packed, reader.is_legacy):
             blocks.append(block)
     size = reader.length()
     last = reader.length(), reader.length()
@@ -107,44 +109,10 @@ def count_entries(block: list[Any]) -> int:
 
 def _free_space(block: list[Any]) -> tuple[int, int]:
     """Return how many more entries and bytes fit in the last block."""
-    entries = entries_of(block)
-    nbytes = sum(
-        ENTRY_BYTES + sum(WORD_BYTES + len(word) for word in entry[1:]) for entry in entries
-    )
-    free_entries, free_bytes = BLOCK_ENTRIES - len(entries), BLOCK_BYTES - nbytes
+    count = count_entries(block)
+    word_bytes = sum(WORD_BYTES + len(part) for part in block if isinstance(part, str))
+    free_entries, free_bytes = BLOCK_ENTRIES - count, BLOCK_BYTES - count * ENTRY_BYTES - word_bytes
     return (free_entries, free_bytes) if free_entries > 0 and free_bytes > 0 else (0, 0)
-
-
-def _read_block(first: bytes, parts: list[str]) -> list[Any]:
-    """Convert a listpack to a flat block, dropping deleted entries."""
-    try:
-        ms, sequence = _id(first)
-        fields = parts[3 : 3 + int(parts[2])]
-        at = 4 + len(fields)
-        block: list[Any] = []
-        while at < len(parts):
-            flags = int(parts[at])
-            entry_id = ms + int(parts[at + 1]), (sequence + int(parts[at + 2])) & SEQUENCE_MAX
-            at += 3
-            if flags & SAME_FIELDS:
-                names, values = fields, parts[at : at + len(fields)]
-                at += len(fields)
-            else:
-                end = at + 1 + 2 * max(int(parts[at]), 0)
-                names, values = parts[at + 1 : end : 2], parts[at + 2 : end : 2]
-                at = end
-            at += 1
-            if len(names) != len(values) or not names or at > len(parts):
-                raise ValueError
-            if not 0 <= entry_id[0] <= SEQUENCE_MAX:
-                raise ValueError
-            if not flags & DELETED:
-                block += (*entry_id, 2 * len(names))
-                for pair in zip(names, values, strict=True):
-                    block += pair
-    except IndexError, ValueError:
-        raise BadPayload("entries of a stream are damaged") from None
-    return block
 
 
 def _read_group(reader: RdbReader, version: int, shift_ms: int) -> list[Any]:

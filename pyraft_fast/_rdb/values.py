@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.packed import intset, ziplist, zipmap
-from pyraft_fast._rdb.reader import RdbReader
+from pyraft_fast._rdb.reader import RdbReader, valid_score
 from pyraft_fast._rdb.streams import read_stream
 from pyraft_fast.errors import BadPayload
 
@@ -60,25 +60,19 @@ def _text(reader: RdbReader) -> str:
 
 
 def _texts(reader: RdbReader) -> list[str]:
-    return [reader.text() for _ in range(reader.length())]
+    return reader.texts(reader.length())
 
 
 def _pairs(reader: RdbReader) -> list[str]:
-    return [reader.text() for _ in range(2 * reader.length())]
+    return reader.texts(2 * reader.length())
 
 
-def _scored(reader: RdbReader, score: Callable[[RdbReader], float]) -> list[Any]:
+def _with_shown_scores(reader: RdbReader) -> list[Any]:
     flat: list[Any] = []
     for _ in range(reader.length()):
         member = reader.text()
-        flat += (member, _sound(score(reader)))
+        flat += (member, valid_score(_shown_score(reader)))
     return flat
-
-
-def _sound(score: float) -> float:
-    if score != score:
-        raise BadPayload("a score is not a number")
-    return score
 
 
 def _shown_score(reader: RdbReader) -> float:
@@ -124,7 +118,7 @@ def _even(flat: list[str]) -> list[str]:
 
 def _packed_scores(flat: list[str]) -> list[Any]:
     mixed: list[Any] = _even(flat)
-    mixed[1::2] = [_sound(_number(score)) for score in flat[1::2]]
+    mixed[1::2] = [valid_score(_number(score)) for score in flat[1::2]]
     return mixed
 
 
@@ -280,9 +274,9 @@ _FORMS: Final[dict[int, tuple[str, Callable[[RdbReader], Any]]]] = {
     0: (STRING, _text),
     1: (LIST, _texts),
     2: (SET, _texts),
-    3: (SORTED_SET, lambda reader: _scored(reader, _shown_score)),
+    3: (SORTED_SET, _with_shown_scores),
     4: (HASH, _pairs),
-    5: (SORTED_SET, lambda reader: _scored(reader, RdbReader.double)),
+    5: (SORTED_SET, lambda reader: reader.texts(reader.length(), has_scores=True)),
     7: (STRING, _module),
     9: (HASH, lambda reader: zipmap(reader.blob())),
     10: (LIST, lambda reader: ziplist(reader.blob())),

@@ -8,10 +8,11 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any, Final
 
-from pyraft_fast._native._rdb import encode_elements, encode_stream_node
+from pyraft_fast._native._entry import packb
+from pyraft_fast._native._rdb import encode_elements, encode_stream_node, encode_texts
 from pyraft_fast._native._streams import EntryBlock, StreamEntries
 from pyraft_fast._rdb.hashes import ExpiringFields
-from pyraft_fast._rdb.streams import SEQUENCE_MAX, count_entries, entries_of
+from pyraft_fast._rdb.streams import SEQUENCE_MAX, count_entries
 from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
 
 FORMS: Final = {STRING: 0, LIST: 1, SET: 2, HASH: 4, SORTED_SET: 5, STREAM: 19}
@@ -26,14 +27,25 @@ def write_value(value: Value, shift_ms: int = 0) -> bytes:
     return b"".join(value_pieces(value, shift_ms))
 
 
+def write_texts(kind: str, elements: Any) -> list[bytes] | None:
+    """Like `value_pieces`, straight from the elements of a stored string, list, set or hash.
+
+    Returns None unless all of them are texts that Redis' format holds exactly.
+    """
+    body = encode_texts(chain.from_iterable(elements.items()) if kind == HASH else elements)
+    if body is None:
+        return None
+    return [bytes((FORMS[kind],)), b"" if kind == STRING else length(len(elements)), body]
+
+
 def value_pieces(value: Value, shift_ms: int = 0, is_for_valkey: bool = False) -> Iterator[bytes]:
     """Encode a value in small pieces, so that a large one is never in memory a second time."""
     kind, plain = value
     if kind == STREAM:
         blocks = plain[2:]
         size = sum(map(count_entries, blocks))
-        first_id = entries_of(blocks[0])[0][0] if blocks else 0
-        nodes = map(encode_stream_node, map(entries_of, blocks))
+        first_id = blocks[0][0] << 64 | blocks[0][1] if blocks else 0
+        nodes = map(encode_stream_node, map(EntryBlock, map(packb, blocks)))
         tail = _stream_tail(plain[:2], size, first_id, shift_ms)
         return chain([bytes((FORMS[STREAM],)) + length(len(blocks))], nodes, tail)
     if isinstance(plain, ExpiringFields):
@@ -89,13 +101,13 @@ def _write_for_valkey(fields: Any) -> Iterator[bytes]:
 def write_stream(head: list[Any], entries: StreamEntries, shift_ms: int) -> Iterator[bytes]:
     """Encode a stream as pieces to be joined.
 
-    `head` is the `[state, groups]` of its plain form. The entries are decoded one block at a time,
+    `head` is the `[state, groups]` of its plain form. The entries are encoded one block at a time,
     and must not change until the last piece has been taken.
     """
     blocks = entries.blocks
     tail = _stream_tail(head, entries.size, entries.first_id(), shift_ms)
     start = [bytes((FORMS[STREAM],)), length(len(blocks))]
-    return chain(start, map(encode_stream_node, map(EntryBlock.entries, blocks)), tail)
+    return chain(start, map(encode_stream_node, blocks), tail)
 
 
 def _stream_tail(head: list[Any], size: int, first_id: int, shift_ms: int) -> list[bytes]:

@@ -24,6 +24,7 @@ from operator import index
 from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._native._elements import has_only
 from pyraft_fast._native._entry import ENCODED_ELEMENTS, Packed, unpacked
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import enum_value
@@ -265,8 +266,10 @@ def clone(value: Any, takes_enums: bool = True) -> Any:
         return value.copy()
     if kind is ExpiringHash:
         return ExpiringHash.of_flat([clone(part, takes_enums) for part in value.flat()])
+    if kind is RedisList and has_only(items := value.between(0, len(value)), _LEAVES):
+        return RedisList(items)
     elements = _elements_of(value)
-    if elements is not None and _LEAVES.issuperset(map(type, elements)):
+    if elements is not None and has_only(elements, _LEAVES):
         return value.copy()
 
     # Copy anything else by encoding and decoding it, which also checks that it can be stored.
@@ -280,14 +283,12 @@ def clone(value: Any, takes_enums: bool = True) -> Any:
 
 
 def _elements_of(value: object) -> Iterable[object] | None:
-    """Those parts of a list, set or hash that may be containers, or None for another type."""
+    """Those parts of a long list, set or hash that may be containers, or None for another type."""
     if type(value) is dict:
         return chain(value, value.values())
     if type(value) is LongList:
         return value.unpacked_elements()
-    if type(value) is RedisSet:
-        return value.items
-    return value if type(value) is RedisList else None
+    return value.items if type(value) is RedisSet else None
 
 
 def _is_plain_tree(node: TreeNode, depth: int) -> bool:

@@ -39,11 +39,19 @@ from pyraft_fast._rdb.values import (
     STRING,
     Value,
 )
-from pyraft_fast._rdb.writer import write_stream
+from pyraft_fast._rdb.writer import write_stream, write_texts
 from pyraft_fast._store import codes, rules
 from pyraft_fast._store.store import Context, Store
 from pyraft_fast._store.stream_codes import freeze_head
-from pyraft_fast._store.types import ExpiringHash, SortedSet, Stream, TreeNode
+from pyraft_fast._store.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+    TreeNode,
+)
 from pyraft_fast._store.words import Words, integer, option, raw, syntax_error
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.future import Future
@@ -199,10 +207,26 @@ def do_dump(context: Context, words: Words) -> bytes | Future | None:
         return seal(write_stream(freeze_head(value), value.entries, store.shift_ms))
     if type(value) is SortedSet:
         return dump_value((SORTED_SET, value.flat(0, len(value))))
+    if (pieces := _pieces_of_texts(value)) is not None:
+        return seal(pieces)
     try:
         return _dump(store, value)
     except CommandError as error:
         raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
+
+
+def _pieces_of_texts(value: Any) -> list[bytes] | None:
+    """Encode a value that has only texts, as clients' values do. Returns None for any other."""
+    kind = type(value)
+    if kind is str:
+        return write_texts(STRING, (value,))
+    if kind is dict and value:
+        return write_texts(HASH, value)
+    if kind is RedisSet and value.items:
+        return write_texts(SET, value.items)
+    if (kind is RedisList or kind is LongList) and value:
+        return write_texts(LIST, value.between(0, len(value)))
+    return None
 
 
 def _dump(store: Store, value: object) -> bytes:

@@ -102,7 +102,7 @@ class RedisList(deque):  # type: ignore[type-arg]
 
     def copy(self) -> RedisList:
         """A shallow copy."""
-        return RedisList(self)
+        return RedisList(self.between(0, len(self)))
 
     __copy__ = copy
 

@@ -6,11 +6,13 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.data import dump
 from pyraft_fast._native._entry import packb
+from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._rdb.writer import FORMS, length
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.rules import ANY_RDB_VERSION
-from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.types import LongList, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError
 from tests.support.peers import version_of
@@ -197,6 +199,35 @@ def test_values_of_programs_are_dumped_as_redis_holds_them(
     for key in ("tree", "deep", "odd"):
         with pytest.raises(CommandError, match="cannot be dumped"):
             ours.run("dump", key)
+
+
+@pytest.mark.parametrize("level", [2, LEVEL])
+@pytest.mark.parametrize("odd", ["a", "\ud800", "\udcc3\udca9", RawText(b"\xff" * 300), b"a", 7])
+def test_values_of_texts_are_dumped_alike_with_and_without_the_shortcut(
+    ours: FakeNode, monkeypatch: pytest.MonkeyPatch, level: int, odd: object
+) -> None:
+    """Scripts can store a payload, so its bytes must not change."""
+    ours.store.agree(Agreement(level))
+    texts = [*EDGES, "x" * 70_000]
+    values = [
+        "", odd, {}, dict.fromkeys(texts, odd), {str(odd): "v"}, RedisSet(), RedisList(),
+        RedisSet([*texts, str(odd)]), RedisList([*texts, odd]), LongList([odd, *["\u00fc"] * 600]),
+    ]  # fmt: skip
+    for number, value in enumerate(values):
+        ours.store.data.create(str(number), value)
+
+    def payloads() -> list[object]:
+        found: list[object] = []
+        for number in range(len(values)):
+            try:
+                found.append(ours.run("dump", str(number)))
+            except (CommandError, UnicodeEncodeError) as error:
+                found.append(str(error))
+        return found
+
+    quick = payloads()
+    monkeypatch.setattr(dump, "_pieces_of_texts", lambda value: None)
+    assert quick == payloads()
 
 
 def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any) -> None:

@@ -1,5 +1,7 @@
 """Encodings that only older or newer releases write, as defined in their sources."""
 
+import io
+import math
 import random
 import struct
 from typing import Any
@@ -7,8 +9,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX
-from pyraft_fast._native._rdb import crc64, unpack
-from pyraft_fast._rdb.packed import intset, listpack, ziplist, zipmap
+from pyraft_fast._native._rdb import crc64, listpack, unpack
+from pyraft_fast._rdb.packed import intset, ziplist, zipmap
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._rdb.values import read_value
 from pyraft_fast._rdb.writer import length, write_value
@@ -146,3 +148,19 @@ def test_written_values_are_read_back() -> None:
         data = write_value(value)
         reader = RdbReader(data)
         assert read_value(reader, reader.byte()) == value
+
+
+@pytest.mark.parametrize("piece_bytes", [1, 7, 1000])
+def test_members_and_scores_may_lie_across_the_pieces_of_a_file(piece_bytes: int) -> None:
+    flat = ["a", 1.5, "b" * 63, float("inf"), "c" * 64, -2.0, "", 0.0, "\udcff", 5.0]
+    stream = io.BytesIO(write_value(("zset", flat)))
+    reader = RdbReader(b"", lambda size: stream.read(piece_bytes))
+    assert read_value(reader, reader.byte()) == ("zset", flat)
+    assert reader.is_over
+
+
+@pytest.mark.parametrize("member", [b"a", b"a" * 64])
+def test_a_score_that_is_no_number_or_is_cut_off_is_refused(member: bytes) -> None:
+    for score, message in ((struct.pack("<d", math.nan), "not a number"), (bytes(7), "ends early")):
+        with pytest.raises(BadPayload, match=message):
+            read(5, b"\x01" + blob(member) + score)
