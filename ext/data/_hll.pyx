@@ -12,7 +12,7 @@ The dense encoding has 6 bits per register, lowest bits first. The sparse one is
 """
 
 from libc.math cimport INFINITY, floor, sqrt
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 cdef extern from "platform.h":
@@ -26,6 +26,7 @@ cdef enum:
     REGISTERS = 1 << PLACE_BITS
     RUN_MAX = 64 - PLACE_BITS + 1
     DENSE_BYTES = REGISTERS * 6 >> 3
+    WORDS = REGISTERS >> 3  # of eight registers each
     SPARSE_BYTES_MAX = 3000 - 16  # Redis' default for hll-sparse-max-bytes, less the header
     SPARSE_VALUE_MAX = 32
     SHORT_ZEROS_MAX = 64
@@ -112,21 +113,24 @@ def merge_dense(bytearray registers not None, bytes data not None, /):
     """Raise each register to its value in `data`. Returns False if that is malformed."""
     cdef unsigned char* out = checked(registers)
     cdef const unsigned char* source = data
-    cdef uint64_t new, old, is_higher
-    cdef int first
+    cdef uint64_t words[WORDS]
+    cdef const unsigned char* theirs = <const unsigned char*> words
+    cdef uint64_t word
+    cdef int at
     if len(data) != DENSE_BYTES:
         return False
-    for first in range(0, REGISTERS, 8):
-        # Spread six bytes over eight, and compare all of them in one subtraction.
-        new = word_at(source, 4) | word_at(source + 4, 2) << 32
-        new = new & 0xFFFFFFULL | (new & 0xFFFFFF000000ULL) << 8
-        new = new & 0x00000FFF00000FFFULL | (new & 0x00FFF00000FFF000ULL) << 4
-        new = new & 0x003F003F003F003FULL | (new & 0x0FC00FC00FC00FC0ULL) << 2
-        old = word_at(out + first, 8)
-        is_higher = ((new | 0x4040404040404040ULL) - old) & 0x4040404040404040ULL
-        new = htole64(old ^ ((old ^ new) & (is_higher - (is_higher >> 6))))
-        memcpy(out + first, &new, 8)
-        source += 6
+
+    # These are separate loops, so that the compiler can give the last two vector instructions.
+    for at in range(WORDS - 1):
+        words[at] = word_at(source + 6 * at, 8)
+    words[WORDS - 1] = word_at(source + 6 * (WORDS - 1), 6)
+    for at in range(WORDS):  # spread six bytes over eight
+        word = words[at]
+        word = word & 0xFFFFFFULL | (word & 0xFFFFFF000000ULL) << 8
+        word = word & 0x00000FFF00000FFFULL | (word & 0x00FFF00000FFF000ULL) << 4
+        words[at] = htole64(word & 0x003F003F003F003FULL | (word & 0x0FC00FC00FC00FC0ULL) << 2)
+    for at in range(REGISTERS):
+        out[at] = max(out[at], theirs[at])
     return True
 
 
@@ -155,13 +159,15 @@ def merge_sparse(bytearray registers not None, bytes data not None, /):
 def encode_dense(bytearray registers not None, /):
     """The dense encoding of the registers."""
     cdef const unsigned char* source = checked(registers)
-    cdef unsigned char out[DENSE_BYTES]
-    cdef uint32_t four
+    cdef unsigned char out[DENSE_BYTES + 2]  # each word is written whole
+    cdef uint64_t word
     cdef int at
-    for at in range(0, DENSE_BYTES, 3):
-        four = source[0] | source[1] << 6 | source[2] << 12 | source[3] << 18
-        source += 4
-        out[at], out[at + 1], out[at + 2] = four & 255, four >> 8 & 255, four >> 16 & 255
+    for at in range(WORDS):  # squeeze eight bytes into six
+        word = word_at(source + 8 * at, 8)
+        word = word & 0x003F003F003F003FULL | (word & 0x3F003F003F003F00ULL) >> 2
+        word = word & 0x00000FFF00000FFFULL | (word & 0x0FFF00000FFF0000ULL) >> 4
+        word = htole64(word & 0xFFFFFFULL | (word & 0x00FFFFFF00000000ULL) >> 8)
+        memcpy(out + 6 * at, &word, 8)
     return out[:DENSE_BYTES]
 
 

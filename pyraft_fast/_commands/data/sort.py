@@ -13,6 +13,7 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
+from pyraft_fast._native._elements import has_only
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Store
 from pyraft_fast._store.types import ExpiringHash, RedisList, RedisSet, SortedSet
@@ -33,9 +34,10 @@ COMMANDS: Final = Commands("generic")
 NAMES_BYTES_MAX: Final = 64 * MIB  # of key names per command: up to a million lookups
 _NAME_BYTES: Final = 64  # charged for each lookup on top of the name's length
 _NOT_SCORES: Final = "One or more scores can't be converted into double"
-_PLAIN_NUMBER: Final = re.compile(
-    r"-?\d{1,99}(\.\d{1,99})?(e[-+]?\d\d?)?", re.ASCII
-).fullmatch  # the fast path: numbers that `float` parses exactly as C does
+# Within these bounds no number overflows, and `float` either fails or reads it exactly as C does.
+_PLAIN_NUMBERS: Final = re.compile(r"(?:[-+.,0-9]++|e[-+]?[0-9]{1,2}+(?![0-9]))*+").fullmatch
+_PLAIN_NUMBER_CHARS_MAX: Final = 200
+_TEXT: Final = frozenset({str})
 
 
 class _Pattern:
@@ -112,13 +114,17 @@ def _elements(value: object) -> list[str]:
     """The elements to sort. Raises WrongType."""
     if value is None:
         return []
-    if isinstance(value, (RedisList, list)):
-        return [item if type(item) is str else shown(item) for item in value]
-    if type(value) is RedisSet:
-        return [item if type(item) is str else shown(item) for item in value.items]
     if type(value) is SortedSet:
         return value.members(0, len(value))
-    raise WrongType
+    if isinstance(value, RedisList):
+        items = value.between(0, len(value))
+    elif isinstance(value, list) or type(value) is RedisSet:
+        items = list(value if isinstance(value, list) else value.items)
+    else:
+        raise WrongType
+    if has_only(items, _TEXT):
+        return items
+    return [item if type(item) is str else shown(item) for item in items]
 
 
 def _score(word: str | None) -> float:
@@ -142,10 +148,21 @@ def _sort(store: Store, elements: list[str], request: _SortOptions) -> None:
         return
     if by is not None:
         elements.sort(key=lambda element: _score(by.find(store, element)), reverse=turned)
-    elif all(map(_PLAIN_NUMBER, elements)):
-        elements.sort(key=float, reverse=turned)
-    else:
+    elif not _sort_plain_numbers(elements, turned):
         elements.sort(key=_score, reverse=turned)
+
+
+def _sort_plain_numbers(elements: list[str], is_descending: bool) -> bool:
+    """Sort in place if `float` can read all elements. Otherwise return False and change nothing."""
+    if elements and max(map(len, elements)) > _PLAIN_NUMBER_CHARS_MAX:
+        return False
+    if not _PLAIN_NUMBERS(",".join(elements)):
+        return False
+    try:
+        elements[:] = sorted(elements, key=float, reverse=is_descending)
+    except ValueError:
+        return False
+    return True
 
 
 def _sorted(store: Store, value: object, request: _SortOptions) -> list[str]:
@@ -167,7 +184,8 @@ def _sorted(store: Store, value: object, request: _SortOptions) -> list[str]:
 def _check_names(request: _SortOptions, size: int, picked: int) -> None:
     """Refuse too many lookups. Even a short command can ask for many per element."""
     count = size * (_NAME_BYTES + len(request.by.word)) if request.by is not None else 0
-    count += picked * sum(_NAME_BYTES + len(get.word) for get in request.gets)
+    for get in request.gets:
+        count += picked * (_NAME_BYTES + len(get.word))
     if count > NAMES_BYTES_MAX:
         raise CommandError("too many elements for so many patterns: sort fewer, or use LIMIT")
 

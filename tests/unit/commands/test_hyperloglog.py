@@ -1,9 +1,12 @@
 """HyperLogLogs: their limits, and commands that need no log entry."""
 
+from random import Random
+
 import pytest
 
 from pyraft_fast._commands.data import hyperloglog
 from pyraft_fast._commands.spec import declared
+from pyraft_fast._native._hll import encode_dense, merge_dense
 from pyraft_fast.errors import CommandError, WrongType
 from tests.unit.commands.fake_node import FakeNode
 
@@ -55,3 +58,16 @@ def test_writes_keep_the_deadline_of_a_key(node: FakeNode) -> None:
     node.run("pfadd", "k", "b")
     node.run("pfmerge", "k", "k")
     assert node.run("ttl", "k") == 100
+
+
+def test_dense_registers_have_six_bits_each() -> None:
+    rng = Random(1)
+    ours, theirs = (bytearray(rng.choices(range(64), k=1 << 14)) for _ in range(2))
+    ours[-1], theirs[-1] = 0, 63
+    bits = "".join(f"{register:06b}" for register in reversed(theirs))
+    dense = int(bits, 2).to_bytes(len(bits) // 8, "little")
+    assert encode_dense(theirs) == dense
+
+    highest = bytearray(map(max, ours, theirs))
+    assert merge_dense(ours, dense)
+    assert ours == highest

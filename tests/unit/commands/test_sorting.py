@@ -9,7 +9,7 @@ from pyraft_fast._commands.spec import declared
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError
-from tests.unit.commands.fake_node import FakeNode
+from tests.unit.commands.fake_node import FakeNode, shown
 
 
 def test_equals_stay_in_the_order_of_the_list(node: FakeNode) -> None:
@@ -29,6 +29,28 @@ def test_parts_of_a_character_make_the_key_that_they_spell(node: FakeNode) -> No
     node.run("rpush", "l", text(b"\xbc"))
     pattern = text(b"\xc3*")
     assert node.run("sort", "l", "ALPHA", "GET", pattern) == ["found"]
+
+
+@pytest.mark.parametrize("order", ["ASC", "DESC"])
+def test_numbers_are_read_alike_with_and_without_the_shortcut(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch, order: str
+) -> None:
+    words = [
+        "1", "01", "1.0", "+1", "1e0", "-0", "0", "10", "9", ".5", "5.", "-2.5e-99", "1e99",
+        "1e999", "1e-999", "", " 3", "3 ", "1,2", "e", "1e", "-", "1_0", "0x10", "inf", "nan",
+        "9" * 200, "9" * 400, "0." + "0" * 400 + "1",
+    ]  # fmt: skip
+    rng = random.Random(1)
+    for number in range(300):
+        node.run("rpush", number, *rng.sample(words, 2), *rng.sample(words[:13], 3))
+
+    def replies() -> list[object]:
+        return [shown(node.ask("sort", number, order)) for number in range(300)]
+
+    quick = replies()
+    monkeypatch.setattr(sort, "_sort_plain_numbers", lambda *_: False)
+    assert quick == replies()
+    assert {type(reply) for reply in quick} == {list, str}
 
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
