@@ -124,10 +124,13 @@ def test_walking_the_keyspace_unpacks_nothing(node: FakeNode) -> None:
         assert type(dict.get(node.data, key)) is Packed
 
 
-@pytest.mark.parametrize(("options", "size"), [("", 200), ("count 10", 200), ("count 7", 7)])
-def test_default_pages_grow_with_the_keyspace(options: str, size: int) -> None:
+@pytest.mark.parametrize(
+    ("count", "options", "size"),
+    [(20_000, "", 50), (3000, "", 30), (3000, "count 10", 30), (3000, "count 7", 7)],
+)
+def test_default_pages_grow_with_the_keyspace(count: int, options: str, size: int) -> None:
     node = node_at(3)
-    node.data.update({f"key:{at}": "v" for at in range(20_000)})
+    node.data.update({f"key:{at}": "v" for at in range(count)})
     cursor = "0"
     for _ in range(4):
         cursor, keys = node.run("scan", cursor, *options.split())
