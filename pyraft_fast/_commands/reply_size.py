@@ -73,12 +73,16 @@ def of_first(context: Context, words: Words) -> int:
     """For commands that pop from a set or from the head of a list."""
     value = context.store.peek(words[1])
     values = value.items if type(value) in (RedisSet, PackedSet) else _list(value)
+    if len(words) == 2:  # an iterator over a long list takes microseconds to set up
+        return element(values[0]) if values else 0
     return _some(iter(values), len(values), words)
 
 
 def of_last(context: Context, words: Words) -> int:
     """For commands that pop from the tail of a list."""
     values = _list(context.store.peek(words[1]))
+    if len(words) == 2:
+        return element(values[-1]) if values else 0
     return _some(reversed(values), len(values), words)
 
 

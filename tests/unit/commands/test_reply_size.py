@@ -57,6 +57,15 @@ def test_the_reply_size_of_a_pop_is_estimated_from_its_end_of_the_sorted_set(
     assert said["zpopmin"][0] == len("low") and said["zpopmax"][0] == len("highest")
 
 
+@pytest.mark.parametrize("count", [1, 100, 70_000])
+def test_the_reply_size_of_a_pop_is_estimated_from_its_end_of_the_list(
+    node: FakeNode, count: int
+) -> None:
+    node.run("rpush", "k", "first", *["between" * 20] * count, "last")
+    said = weigh_all(node)
+    assert said["lpop"][0] == len("first") and said["rpop"][0] == len("last")
+
+
 def test_the_reply_size_of_xreadgroup_is_estimated_up_to_its_count(node: FakeNode) -> None:
     for _ in range(100):
         node.run("xadd", "k", "*", "ab", "x" * 98)
