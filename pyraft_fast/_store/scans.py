@@ -32,7 +32,7 @@ from pyraft_fast._store.types import RedisSet, SortedSet
 KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
 DEFAULT_COUNT: Final = 10
 DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
-DEFAULT_PAGE_MAX: Final = 50  # a reply of this size costs about three times an empty one
+DEFAULT_PAGE_MAX: Final = 50  # many clients want only the first few elements
 ORDERS_MAX: Final = 1024  # cached indexes in one database
 HASHES: Final = 1 << 32  # the number of CRC-32 values
 
