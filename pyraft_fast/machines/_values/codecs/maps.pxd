@@ -18,9 +18,9 @@ cdef class MapCodec(Codec):
     cdef read(self, Reader source, Purpose purpose)
     cdef _lower_key(self, key, Purpose purpose)
     cdef _lower_call_key(self, key, Purpose purpose)
-    cdef bint _is_json(self, data) except -1
     cdef _refuse_false_json(self, key, data)
     cdef _lift_key(self, data, Purpose purpose)
 
 
+cdef bint _looks_like_json(data) except -1
 cdef bint _is_hashable(data) except -1

@@ -135,7 +135,7 @@ class MapCodec(Codec):
         if type(data) is not str:
             return data if _is_hashable(data) else to_json(data)
         # The state has its own check, and a Redis client gets the key as it is.
-        if purpose.is_returned:
+        if purpose.is_returned and self._has_compound_keys:
             self._refuse_false_json(key, data)
         return data
 
@@ -145,7 +145,8 @@ class MapCodec(Codec):
         if self._escapes_null:
             return escape_null(data)
         if type(data) is str:
-            self._refuse_false_json(key, data)
+            if self._has_compound_keys:
+                self._refuse_false_json(key, data)
             return data
         if not _is_hashable(data):
             return to_json(data)
@@ -160,13 +161,9 @@ class MapCodec(Codec):
         except ValidationError:
             return data
 
-    def _is_json(self, data: Any) -> bool:
-        """Whether a key's data are taken for the JSON of a compound key."""
-        return self._has_compound_keys and type(data) is str and data.startswith(("[", "{"))
-
     def _refuse_false_json(self, key: Any, data: Any) -> None:
         """Refuse a string key that would be taken for JSON, as "[a]" would in `str | Point`."""
-        if self._is_json(data) and self.key.fits(key):
+        if _looks_like_json(data) and self.key.fits(key):
             losses.refuse(f"the key {key!r:.100} would be read as JSON: use only str as keys")
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
@@ -186,13 +183,17 @@ class MapCodec(Codec):
         return items
 
     def _lift_key(self, data: Any, purpose: Purpose) -> Any:
-        if self._is_json(data):
+        if self._has_compound_keys and _looks_like_json(data):
             # JSON has turned scalars such as bytes into text, which only a call's pass converts
             # back. So the state and answers borrow CALL.
             return self._key.lift(from_json(data), purpose if purpose.is_call else CALL)
         if purpose.is_call and self._escapes_null and type(data) is str:
             data = unescape_null(data)
         return self._key.lift(data, purpose)
+
+
+def _looks_like_json(data: Any) -> bool:
+    return type(data) is str and data.startswith(("[", "{"))
 
 
 def _is_hashable(data: Any) -> bool:
