@@ -1,4 +1,8 @@
-"""An operator's requests to a node: membership, leadership, snapshots, backups and the log."""
+"""An operator's requests: membership, leadership, snapshots, backups, purges and the log.
+
+They come from admin commands and from the program's threads, but the parts that answer them belong
+to the serving loop. So each request is passed to that loop, and its answer comes back in a future.
+"""
 
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.engine_calls import EngineCalls
@@ -59,7 +63,7 @@ class OperatorRequests:
         return self._calls.in_loop_soon(future, save)
 
     def status(self) -> Future:
-        """Fetch the state of consensus as a dict. The fields of INFO may be a second old."""
+        """Fetch the current state of consensus as a dict, whereas INFO's may be a second old."""
         return self._ask("status")
 
     def read_entries(self, index: int) -> Future:
@@ -77,7 +81,7 @@ class OperatorRequests:
         return self._calls.in_loop_soon(future, read)
 
     def survey_remains(self) -> Future:
-        """Find the state that may quote deleted data; see `Purge.survey`."""
+        """Find the copies of deleted data that a purge may leave; see `Purge.survey`."""
         future = Future(("purge",))
 
         def survey(service: NodeService) -> None:

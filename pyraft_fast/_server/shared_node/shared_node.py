@@ -1,5 +1,8 @@
 """Takes one process through its roles for a shared node: client, owner, or each in turn.
 
+The workers of a web server all start the same node, but only the one that locks its folder can run
+it. That *owner* serves the others, its *clients*. The package's `__init__` defines the other terms.
+
     enter ─┬─ wins the lock ───► owner ── a client has newer code: `_hand_over` ──► client
            └─ finds an owner ──► client ── wins the lock later: `_take_over` ─────► owner
 
@@ -161,7 +164,7 @@ class SharedNode:
 
     @property
     def is_relay_client(self) -> bool:
-        """Whether the node is not this process's to run."""
+        """Whether this process lacks the folder's lock, and so cannot be the owner."""
         return self._lock_fd < 0
 
     @property
@@ -326,6 +329,7 @@ class SharedNode:
                 if connection is None or peer_of(connection)[0] != family.reloader_pid():
                     return connection
 
+                # The owner is Flask's or Django's reloader, which must leave the node to us.
                 rendezvous.dismiss(connection)
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
@@ -414,7 +418,7 @@ class SharedNode:
             self._engine.close_process_port()
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
-        # The feed's listener is our `Journal`, which has passed changes on to the mirrors.
+        # Our `Journal` has listened to the feed, to send the machines' changes to the clients.
         self._node.machines.feed.detach()
         self._engine.borrow_lock(None)
         if self._lock_fd >= 0:
@@ -509,8 +513,8 @@ class SharedNode:
 
     def _become_client(self, connection: socket.socket | None) -> RemoteNode:
         """Send calls to the owner from now on. Without a `connection`, look for one first."""
-        # If our node has stopped, it has marked the feed as ended. From now on the mirror fills
-        # it, and it has no clients to inform.
+        # If our node has stopped, it has marked the feed as ended. Readers of `node.changes` still
+        # need it, and our mirror of the owner's machines fills it from here on.
         self._node.machines.feed.reopen()
         remote = self._use_remote()
         self._start_standby(self._stand_by, remote, connection)

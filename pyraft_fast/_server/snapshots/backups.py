@@ -35,7 +35,7 @@ class Backup:
 class Backups:
     """The downloads from one node. Loop thread only.
 
-    `want(future, None)` writes a new snapshot and sets the future to its path.
+    `want(future, copy_to)` writes a new snapshot and sets the future to its path. We need no copy.
     """
 
     def __init__(

@@ -3,6 +3,10 @@
 Reads are answered from it, and it triggers the watches. Both happen in one event loop, which gives
 ZooKeeper's order for free: a notification is sent in the same step that makes its change visible,
 and a watch is set in the same step that sends the reply.
+
+The feed reports one item at a time, but clients must never see half of a command, such as a
+`multi`. So each command of `Tree` that changes znodes or sessions ends by writing its events to the
+field `journal`. We hold its other changes back until that one arrives.
 """
 
 import asyncio
@@ -21,14 +25,14 @@ READ_ONLY: Final = (Acl(READ, "world", "anyone"),)
 
 
 class TreeMirror:
-    """Has the fields of `Tree`, as of the end of some command.
+    """The znodes, their data and the sessions of `Tree`, as of the end of some command.
 
     It calls `on_session` with the id of each session that may have changed.
     """
 
     def __init__(self, on_session: Callable[[int], None]) -> None:
         self._on_session = on_session
-        self.cluster = 0
+        self.cluster = 0  # the id of the Raft cluster
         self.zxid = -1  # until the whole state has arrived
         self.znodes: dict[str, Znode] = {}
         self.data: dict[str, bytes] = {}
@@ -43,9 +47,9 @@ class TreeMirror:
 
     async def follow(self, changes: AsyncIterable[Change]) -> None:
         """Apply the changes of `Tree` until the node stops."""
-        command: list[Change] = []  # held back until it is complete, so that a multi is atomic
+        command: list[Change] = []  # the changes of the command that is still arriving
         async for change in changes:
-            if change.field is None:
+            if change.field is None:  # the whole state, at the start or after a gap
                 command.clear()
                 self._load(change.position.cluster, change.value)
             elif change.field == "touched":
@@ -117,6 +121,7 @@ class TreeMirror:
         if path != "/":
             parent, name = split(path)
             self.children.setdefault(parent, set()).add(name)
+        # `owner` is positive for an ephemeral znode, and negative for a TTL node.
         if znode.owner > 0:
             self.ephemerals.setdefault(znode.owner, set()).add(path)
         elif (znode.owner or znode.is_container) and not znode.children:
@@ -159,7 +164,7 @@ def _discard(sets: dict[Any, set[str]], key: Any, member: str) -> None:
 def _events_between(
     old: dict[str, Znode], new: dict[str, Znode]
 ) -> Iterator[tuple[Event, str, Znode]]:
-    """Events that lead from one tree to another: children go first, and parents come first."""
+    """The events between two trees. Children are deleted before parents, and created after them."""
     # A znode that was deleted and created again has another czxid, and gets both events.
     kept = {path for path in old.keys() & new.keys() if old[path].czxid == new[path].czxid}
     for path in sorted(old.keys() - kept, reverse=True):

@@ -1,14 +1,15 @@
 """Refuses a value that would lose something when it is stored or sent as an argument.
 
-A value of exactly the declared classes loses nothing, and never gets here. The codecs call these
-functions on their slow paths, in a pass with `is_exact`.
+The codecs call these functions if their `Purpose` has `is_exact`, and only for a doubtful value.
+Examples are a value whose class is not the declared one, a datetime with an unusual zone, and a
+record with extra attributes. `back` is what a value becomes when it is encoded and decoded.
 
 A value may become its declared type if that keeps all of it. So a tuple may stand for a list, a
 dict for a record, 1 for 1.0, and a text for the UUID that it spells. `Any` declares no type to
 become, so there a value must come back equal.
 
 A write that a handler calls runs again when its entry is replayed, and must succeed as it did then.
-So nothing is refused in an entry below EXACT_TYPES.
+So nothing is refused in an entry below the agreement level EXACT_TYPES.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sized
@@ -31,7 +32,10 @@ ZONE_ADVICE: Final = "declare datetime itself, and use zoneinfo.ZoneInfo(name) a
 
 
 class HasAttributes(Exception):
-    """Ends a pass that has met attributes besides a record's fields; see `check_attributes`."""
+    """Interrupts the encoding of a record that has attributes besides its fields.
+
+    The caller encodes the value again with `Purpose.compared`, and then calls `check_attributes`.
+    """
 
 
 class Loss(TypeError):
@@ -111,14 +115,16 @@ def check_attributes(value: Any, read: Callable[[Any], Any], encoded: Any, befor
     `read(encoded)` loads the value again. If a write has fetched it, `before` has the bytes that it
     was loaded from.
 
-    An attribute that differs need not be a loss. Suppose a hook sets `self.total`, and a write adds
-    a line. `total` is then merely stale: it is still as it was loaded, and the next load computes
-    it anew. A new record was never loaded, so we trust its hook with all but the attributes that it
-    leaves empty, such as `self.history = []`.
+    An attribute that differs need not be a loss. A record's *hook*, such as `__post_init__`, runs
+    at each load. Suppose it sets `self.total`, and a write adds a line. `total` is then merely
+    stale: it is still as it was loaded, and the next load computes it anew. A new record was never
+    loaded, so we trust its hook with all but the attributes that it leaves empty, such as
+    `self.history = []`.
     """
     if not entry_allows(EXACT_TYPES):
         return
     comparison = Comparison(value, read(encoded))
+    # A difference's `owner` is the class and the name of its attribute, like (Order, "total").
     changed = [one for one in comparison.differences if one.owner in comparison.attributes]
     if not changed:
         return

@@ -1,8 +1,11 @@
 """The base of the codecs that count as scalars, although msgspec does not know their types.
 
-Unions, keys and indexes do not look inside such a value. There are three subclasses: `Opaque` for
-the types that only pydantic knows, `Members` for enums with unusual values, and `TwoFormats` for
-types such as `Iterable`. They inherit from the codec of `str`, and override its `lower` and `lift`.
+A program may declare a type like `HttpUrl`, which msgspec cannot encode. Unions, keys and indexes
+still have to handle it, as one value that they do not look inside. So its codec poses as that of
+`str`, and overrides `lower` and `lift`, which convert a value to plain data and back.
+
+There are three subclasses: `Opaque` for the types that only pydantic knows, `Members` for enums
+with unusual values, and `TwoFormats` for types such as `Iterable`.
 """
 
 from typing import Any

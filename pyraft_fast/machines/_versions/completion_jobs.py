@@ -1,8 +1,9 @@
 """The leader's jobs that store missing defaults, and delete the records' fields in `drops`.
 
-When a release adds a field to a record, the stored items lack it. `completion` computes their
-completed values in pages. Here we decide which field is next, send each page as a "fill" step, and
-end with "filled", which records that the field is done.
+When a release adds `Order.id`, the items in the machine's field `orders` lack it. `completion`
+computes their completed values in pages. Here we decide which of the machine's fields is next, and
+send each page through the log as a "fill" step. The step "filled" records that the field is done.
+An argument called `field` is always a machine's field like `orders`, and never a record's.
 
 Normally that waits until all nodes share the class, since the release may still be rolled back. But
 reads get TryAgain for items that lack a generated default, and the next rollout may begin before we
@@ -59,7 +60,8 @@ class CompletionJobs:
         has_sent_values = self._lineage.entry.serial != serial_before
 
         # The feed does not report completed values, since its readers take defaults from their own
-        # class. That goes wrong for a generated or a first default, so then they must start over.
+        # class. That goes wrong if the default is generated, or if a later release has changed it
+        # and old items keep the first one (`first_defaults`). The readers must then start over.
         has_first_defaults = bool(release.view_of(field).first_defaults)
         restarts_feed = has_sent_values and (field in release.with_generated or has_first_defaults)
         dropped = [path for path in self._pending_drops(release) if release.dropped[path] == field]
@@ -113,7 +115,11 @@ class CompletionJobs:
     def _send_supervised(
         self, release: Release, field: str, pages: Iterator[Page]
     ) -> Generator[float, None, bool]:
-        """Compute pages in this process and send them. Returns False if that was declined."""
+        """Compute pages in this process, under a time limit, and send them.
+
+        Returns False if the work is *declined*, because it is suspected of having stalled or
+        crashed a node.
+        """
         # A suspicion applies to one identity. This one includes the class's fingerprint, so that a
         # corrected class gets a new chance.
         identity = [f"the filling of {self._lineage.name}.{field}", release.code]

@@ -1,4 +1,9 @@
-"""Follows `--requirepass-file`, so that changing the password needs no restart."""
+"""Follows `--requirepass-file`, so that changing the password needs no restart.
+
+An operator who removes a password from the file expects it to stop working. But the user `default`
+may have the same password from `ACL SETUSER` or a configuration file, and would still accept it.
+We refuse such an edit with a warning, and keep the old passwords until that is put right.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -10,7 +15,7 @@ from pyraft_fast.errors import ConfigError
 
 
 class PasswordFile:
-    """Gives `users` the passwords that are in the file. Loop thread only.
+    """Makes `users` require one of the passwords in the file. Loop thread only.
 
     It reads the file at once. The settings may be days old, as in a web server's worker that takes
     over the node, and must not bring back a password that has been removed since.
@@ -26,7 +31,7 @@ class PasswordFile:
             lambda: [file],
             warn,
             known=users.own_password,
-            retries_at_once=True,  # the remedy for a refusal may be a command
+            retries_at_once=True,  # `ACL SETUSER` can end a refusal without changing the file
         )
         self.refresh()
 
@@ -49,7 +54,7 @@ class PasswordFile:
 
     @property
     def refused(self) -> str:
-        """See `Reloadable.refused`."""
+        """The word "password" while the file is refused, and "" otherwise."""
         return self._text.refused
 
     def info(self) -> dict[str, object]:

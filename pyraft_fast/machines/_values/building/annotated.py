@@ -2,6 +2,9 @@
 
 The limits may come from msgspec, annotated-types or pydantic, which disagree in corner cases. A
 model that pydantic accepts must be storable, so we let pydantic judge the limits that are its own.
+
+Release 0.6 judges all limits with Python's operators, and old log entries must replay as they ran
+there. So the codec of a stored value also gets a *legacy check*, which does the same.
 """
 
 from collections.abc import Iterable
@@ -24,9 +27,11 @@ def build_annotated(
     limits: Iterable[Any],
     default: Any = msgspec.UNSET,
 ) -> Codec:
-    """The codec of `Annotated[hint, *metadata]`, with a check of the `limits` among those.
+    """The codec of `Annotated[hint, *metadata]`, with a check of its `limits`.
 
-    The metadata may also tell pydantic how to write a class that we refuse.
+    `limits` is all of `metadata`, or empty if the caller wants no check. The metadata may also tell
+    pydantic how to write a class that we refuse. `default` is that of a pydantic field, and always
+    passes the check.
     """
     _, storage = stored.split_metadata([*metadata])
     # `Stored` belongs on a record's field or a union's alternative. Those have taken it out
@@ -53,9 +58,9 @@ def build_annotated(
     is_in_model = any(map(models.is_validated, builder.context.outer_classes))
     if is_in_model and constraints.converts(limits):
         # pydantic checks the limits before its validator changes the value. We see only the
-        # result, which may rightly break them. None would drop the legacy check too.
-        check = unchecked
-    # The legacy check judges all limits with Python's operators, and never asks pydantic.
+        # result, which may rightly break them.
+        check = unchecked  # with None, `checked` would drop the legacy check too
+    # Without a regex engine, `check_with` makes the legacy check.
     return builder.checked(codec, check, check_with(None))
 
 
