@@ -32,7 +32,7 @@ from pyraft_fast._store.types import RedisSet, SortedSet
 KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
 DEFAULT_COUNT: Final = 10
 DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
-DEFAULT_PAGE_MAX: Final = 50  # many clients want only the first few elements
+DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024  # cached indexes in one database
 HASHES: Final = 1 << 32  # the number of CRC-32 values
 
@@ -178,9 +178,10 @@ class Scans:
         """Do one step of indexing, and return the next cursor and a page of `source`."""
         if cursor == 0 and len(source) <= count:
             return 0, list(source)
-        if count == DEFAULT_COUNT:
+        if count == DEFAULT_COUNT and cursor != 0:
             # Each page costs a round trip to a majority, and COUNT is only a hint. Newer versions
-            # of redis-cli spell the default out, so an explicit 10 is treated the same way.
+            # of redis-cli spell the default out, so an explicit 10 is treated the same way. The
+            # first page stays small, since a client may want no more than that.
             count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
 
         order = self._order(name)

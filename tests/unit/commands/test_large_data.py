@@ -12,7 +12,7 @@ from pyraft_fast._commands.data import picks
 from pyraft_fast._native._elements import layouts_hold
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._keyspace import storable
-from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.words import raw, text
 from tests.unit.commands.fake_node import START_MS, FakeNode
 from tests.unit.commands.redis_replies import of_redis, ours
@@ -126,7 +126,7 @@ def test_walking_the_keyspace_unpacks_nothing(node: FakeNode) -> None:
 
 @pytest.mark.parametrize(
     ("count", "options", "size"),
-    [(20_000, "", 50), (3000, "", 30), (3000, "count 10", 30), (3000, "count 7", 7)],
+    [(30_000, "", 250), (3000, "", 30), (3000, "count 10", 30), (3000, "count 7", 7)],
 )
 def test_default_pages_grow_with_the_keyspace(count: int, options: str, size: int) -> None:
     node = node_at(3)
@@ -135,6 +135,14 @@ def test_default_pages_grow_with_the_keyspace(count: int, options: str, size: in
     for _ in range(4):
         cursor, keys = node.run("scan", cursor, *options.split())
     assert len(keys) == size
+
+
+def test_the_first_default_page_is_small() -> None:
+    node = node_at(LEVEL)
+    node.run("sadd", "k", *map(str, range(3000)))
+    cursor, first = node.run("sscan", "k", "0")
+    _, second = node.run("sscan", "k", cursor)
+    assert (len(first), len(second)) == (10, 30)
 
 
 def test_dbsize_leaves_out_few_or_many_expired_keys() -> None:
