@@ -38,7 +38,13 @@ from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, importing, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
 from pyraft_fast._server.process.engine import Engine
-from pyraft_fast._server.process.exits import Exit, has_log_handler, omit_traceback, print_error
+from pyraft_fast._server.process.exits import (
+    Exit,
+    FinalExit,
+    has_log_handler,
+    omit_traceback,
+    print_error,
+)
 from pyraft_fast._server.process.first_data import keep_first_data
 from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
@@ -502,9 +508,8 @@ class Lifecycle(DataView):
         run = self._this_run
         sharing = run.sharing
 
-        # `is_relay_client` means that another process owns the node. We only disconnect from it, so
-        # a "stopping" in the log would mislead.
-        log = self.log_debug if sharing is not None and sharing.is_relay_client else self.log_info
+        # A client only disconnects from the node, so a "stopping" in the log would mislead.
+        log = self.log_debug if sharing is not None and sharing.is_client else self.log_info
         log("stopping")
 
         try:
@@ -518,8 +523,8 @@ class Lifecycle(DataView):
             self._stop_serving(sharing.withdraw if sharing is not None else lambda: None)
         finally:
             if sharing is not None:
-                # With a status and a reason, the other processes end too, instead of taking over.
-                sharing.close((self._exit.status, self._exit.reason) if run.ends_for_all else None)
+                final = FinalExit(self._exit.status, self._exit.reason)
+                sharing.close(final if run.ends_for_all else None)
             self._feed.end()
             log("stopped")
             self._end_web_server()

@@ -222,7 +222,7 @@ class Users:
             user.change(f"#{digest}", knows_all)
         return user
 
-    def ask_for(self, password: str | None) -> None:
+    def require_password(self, password: str | None) -> None:
         """Require the password from this node's settings."""
         # A client that reads the same file sends its whole text, perhaps with the line end.
         accepted = () if password is None else (trim(password), password, *passwords_in(password))

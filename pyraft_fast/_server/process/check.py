@@ -38,7 +38,7 @@ def report(
     # Load the password and the configured users into a throwaway store. `restrict` checks their ACL
     # rules against the built-in commands.
     users = users_of(Store())
-    users.ask_for(settings.password)
+    users.require_password(settings.password)
     restrict(users, settings, Catalogue(MergedWorker(None, BaseWorker(), RedisWorker()).table))
 
     warnings = [*warnings, *check_files(settings), *config_warnings(settings)]

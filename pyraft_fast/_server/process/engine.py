@@ -81,7 +81,7 @@ class Engine:
     # Before a start
 
     def configure(self, settings: Settings) -> None:
-        users_of(self._host.store).ask_for(settings.password)  # before any port opens
+        users_of(self._host.store).require_password(settings.password)  # before any port opens
         self.settings = settings
         self.thread.configure(settings)
         self.port = settings.port

@@ -11,11 +11,18 @@ import contextlib
 import logging
 import sys
 from types import TracebackType
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyraft_fast._native._system import exit_with
 from pyraft_fast._server.process.log_output import handler_for
 from pyraft_fast.errors import RaftException
+
+
+class FinalExit(NamedTuple):
+    """Why a shared node stays down, so that its other processes end instead of taking it over."""
+
+    status: int
+    reason: str
 
 
 class Exit:

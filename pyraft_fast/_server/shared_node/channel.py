@@ -22,7 +22,7 @@ From the owner:
     answer ID ERROR                 ends a catch_up or sync; ERROR is None after a success
     status INFO                     the node's role and members. Only an owner that includes
                                     `is_superseded` understands `waiting` and `superseded`
-    begin, items, history, loaded   a new copy of the machines; see `journal`
+    begin, items, history, loaded   a new copy of the machines; see `publisher`
     updates VERSION TIME UPDATES    changes to that copy
     leaving OUTDATED                the node is about to stop here. If OUTDATED, the client should
                                     leave the lock to a process with newer code

@@ -20,6 +20,7 @@ from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._ipc.loop import value_of
 from pyraft_fast._server.process.engine_calls import EngineCalls
+from pyraft_fast._server.process.exits import FinalExit
 from pyraft_fast._server.shared_node.channel import Channel, frame
 from pyraft_fast._server.shared_node.mirror import Mirror
 from pyraft_fast.errors import ReplyError, TryAgain
@@ -81,7 +82,7 @@ class OwnerLink(Channel):
         self._mirror = mirror
         self._numbers = count()
         self._requests: dict[int, Future] = {}
-        self._ended: tuple[int, str] | None = None
+        self._ended: FinalExit | None = None
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
@@ -100,7 +101,7 @@ class OwnerLink(Channel):
         self.is_leaving, self.is_outdated = True, is_outdated
 
     def on_ended(self, status: int, reason: str) -> None:
-        self._ended = status, reason
+        self._ended = FinalExit(status, reason)
 
     def _ask(self, name: str) -> Future:
         request, number = Future((name,)), next(self._numbers)

@@ -4,7 +4,7 @@ A client has a complete node object, which is just not running. We load the owne
 node's stores, and into its feed of recent changes. The ordinary code for reads then works
 unchanged.
 
-The owner's `journal` sends a copy, and then the changes. All of this runs in the relay loop.
+The owner's `publisher` sends a copy, and then the changes. All of this runs in the relay loop.
 """
 
 import asyncio

@@ -16,12 +16,13 @@ from typing import Any, Final
 from pyraft_fast._ipc.loop import soon
 from pyraft_fast._runtime.platform import is_running, peer_of
 from pyraft_fast._server.clients.sockets.acceptor import ClientPort
+from pyraft_fast._server.process.exits import FinalExit
 from pyraft_fast._server.shared_node.channel import Channel, answer_frame, frame
 from pyraft_fast._server.shared_node.code_stamp import CodeStamp
 from pyraft_fast._server.shared_node.dedicated import Request
 from pyraft_fast._server.shared_node.family import is_trusted
 from pyraft_fast._server.shared_node.farewell import prepare_for_exit
-from pyraft_fast._server.shared_node.journal import Journal, Subscriber
+from pyraft_fast._server.shared_node.publisher import Publisher, Subscriber
 from pyraft_fast._server.shared_node.rendezvous import GREETING, PROTOCOL
 from pyraft_fast._server.shared_node.succession import ConnectedProcess, ReleaseAge, Succession
 from pyraft_fast.errors import TryAgain
@@ -45,7 +46,7 @@ class Owner:
 
     def __init__(
         self,
-        journal: Journal,
+        publisher: Publisher,
         listener: socket.socket,
         server_pid: int,
         *,
@@ -55,8 +56,8 @@ class Owner:
         is_takeover: bool,
         succession: Succession | None,
     ) -> None:
-        self.journal = journal
-        self.engine = journal.engine
+        self.publisher = publisher
+        self.engine = publisher.engine
         self.greeting = GREETING.pack(PROTOCOL, server_pid)
         self.resign = resign
         self._is_newer = is_newer
@@ -148,7 +149,7 @@ class Owner:
         status = {
             **self.engine.status.cluster_info(),
             "role": self.engine.status.role,
-            "level": self.journal.store.level,
+            "level": self.publisher.store.level,
             "is_established": self._is_takeover or self.engine.calls.has_been_ready,
         }
         if self._succession is not None:
@@ -201,8 +202,8 @@ class Owner:
         for client in self.clients:
             client.announce_leave()
 
-    async def close(self, ended: tuple[int, str] | None) -> None:
-        """Disconnect the clients. With `ended`, an exit status and its reason, they stop too."""
+    async def close(self, ended: FinalExit | None) -> None:
+        """Disconnect the clients. With `ended`, they stop too."""
         self._port.stop_accepting()
         self._end_farewell()
         for client in self.clients:
@@ -297,7 +298,7 @@ class ClientChannel(Channel):
 
     def on_sync(self, number: int) -> None:
         """Bring the client's mirror up to date. The first request subscribes it to changes."""
-        self._subscriber = self._subscriber or Subscriber(self._owner.journal, self)
+        self._subscriber = self._subscriber or Subscriber(self._owner.publisher, self)
         self._subscriber.sync(number)
 
     def on_goodbye(self) -> None:

@@ -38,17 +38,18 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.engine_calls import RemoteEngine
+from pyraft_fast._server.process.exits import FinalExit
 from pyraft_fast._server.process.service import ProcessPort
 from pyraft_fast._server.shared_node import family, rendezvous
 from pyraft_fast._server.shared_node.channel import frame
 from pyraft_fast._server.shared_node.code_stamp import CodeStamp, stamp_code
 from pyraft_fast._server.shared_node.dedicated import Interpreter, Launch, Request
-from pyraft_fast._server.shared_node.journal import Journal
 from pyraft_fast._server.shared_node.links import LocalLink, OwnerLink
 from pyraft_fast._server.shared_node.own_release import OwnRelease
 from pyraft_fast._server.shared_node.owner import Owner
 from pyraft_fast._server.shared_node.pinned_folder import pin_folder
 from pyraft_fast._server.shared_node.program import NotImportable, describe_program
+from pyraft_fast._server.shared_node.publisher import Publisher
 from pyraft_fast._server.shared_node.remote import RemoteNode
 from pyraft_fast._server.shared_node.succession import Succession
 from pyraft_fast._storage.lock import (
@@ -163,7 +164,7 @@ class SharedNode:
         self._defers_until = 0.0
 
     @property
-    def is_relay_client(self) -> bool:
+    def is_client(self) -> bool:
         """Whether this process lacks the folder's lock, and so cannot be the owner."""
         return self._lock_fd < 0
 
@@ -217,7 +218,7 @@ class SharedNode:
         self._start_loop()
         if connection is None:
             connection = self._launch_or_own(is_takeover=False)
-        if not self.is_relay_client:
+        if not self.is_client:
             return True
 
         remote = self._become_client(connection)
@@ -231,7 +232,7 @@ class SharedNode:
         Web requests then wait in the server's queue, instead of failing here for lack of a node.
         """
         try:
-            remote.wait_for_reload(lambda: self._node.shutdown_flag or not self.is_relay_client)
+            remote.wait_for_reload(lambda: self._node.shutdown_flag or not self.is_client)
         except BaseException:  # from a signal handler
             # After a failed `enter`, our caller calls only `close`, which would leave the standby
             # thread running.
@@ -256,7 +257,7 @@ class SharedNode:
         """With the lock in hand, start a dedicated process, or else become the owner.
 
         Returns the connection to that process. None means that we are the owner or, if
-        `is_relay_client`, that we were stopped during the launch. Raises StartError and
+        `is_client`, that we were stopped during the launch. Raises StartError and
         ConfigError.
         """
         # `_request` is set only with `dedicated`. A new process imports the files that are on disk
@@ -360,9 +361,9 @@ class SharedNode:
         hand_over = partial(self._is_outdated.set, True)
 
         def serve() -> None:
-            journal = Journal(engine, node.machines, node.store, asyncio.get_running_loop())
+            publisher = Publisher(engine, node.machines, node.store, asyncio.get_running_loop())
             self._owner = Owner(
-                journal,
+                publisher,
                 listener,
                 self._server_pid,
                 resign=node.shutdown,
@@ -406,10 +407,10 @@ class SharedNode:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
             self._become_client(None)
 
-    def _release_ownership(self, ended: tuple[int, str] | None) -> None:
+    def _release_ownership(self, ended: FinalExit | None) -> None:
         """Disconnect the clients and release the lock, after the node has stopped.
 
-        `ended` is the exit status and reason if the node stays down, or None to allow a takeover.
+        Without `ended`, a client takes the node over.
         """
         if self._listener is not None:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
@@ -418,7 +419,7 @@ class SharedNode:
             self._engine.close_process_port()
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
-        # Our `Journal` has listened to the feed, to send the machines' changes to the clients.
+        # Our `Publisher` has listened to the feed, to send the machines' changes to the clients.
         self._node.machines.feed.detach()
         self._engine.borrow_lock(None)
         if self._lock_fd >= 0:
@@ -586,9 +587,8 @@ class SharedNode:
         if ended is not None:
             self._is_ending.set()
             self.has_ended_for_all = True
-            status, reason = ended
-            if status:
-                self._node.fail(reason, status)
+            if ended.status:
+                self._node.fail(ended.reason, ended.status)
             else:
                 self._node.shutdown()
 
@@ -612,7 +612,7 @@ class SharedNode:
             try:
                 if not is_owner:
                     connection = self._launch_or_own(is_takeover=True)
-                    if self.is_relay_client:
+                    if self.is_client:
                         return connection
                     is_owner = True
                 self._serve()
@@ -675,8 +675,8 @@ class SharedNode:
         if self._owner is not None:
             self._run_in_loop(self._owner.leave)
 
-    def close(self, ended: tuple[int, str] | None) -> None:
-        """Release everything, after the node has stopped. See `Owner.close` for `ended`."""
+    def close(self, ended: FinalExit | None) -> None:
+        """Release everything, after the node has stopped."""
         self._is_outdated.set(False)
         self._release_ownership(ended)
         self._engine.calls.redirect(None)

@@ -322,7 +322,7 @@ def test_an_extra_worker_speaks_its_own_protocol(listening: Any) -> None:
 def test_an_extra_worker_asks_for_the_password_of_the_node(listening: Any) -> None:
     worker, node = listening
     node.settings = Settings("1", "127.0.0.1:5010", password="secret")
-    users_of(node.store).ask_for("secret")
+    users_of(node.store).require_password("secret")
     with connect(worker) as sock, sock.makefile("rb") as replies:
         sock.sendall(b"one\nnosuch\nauth wrong\none\nauth secret\none\nbye\n")
         lines = [line.decode().strip().partition(" ")[0] for line in replies]
@@ -336,7 +336,7 @@ def test_an_extra_worker_greets_as_the_node_does() -> None:
     worker.handler = {"map": [lambda node, words: {"a": 1}, "r", 0, 0]}
     node = ProposingNode(worker)
     node.settings = Settings("1", "127.0.0.1:5010", password="secret")
-    users_of(node.store).ask_for("secret")
+    users_of(node.store).require_password("secret")
     worker.start(node)
     said = b"HELLO 3\r\nHELLO 3 AUTH default no\r\nHELLO 3 AUTH default secret\r\nMAP\r\nQ\r\n"
     try:
@@ -359,7 +359,7 @@ def test_relaying_gives_the_password(listening: Any) -> None:
     asking = Worker("127.0.0.1:0")
     asking.handler, asking.worker_offset = worker.handler, 2
     asking.start(node)
-    users_of(node.store).ask_for("changed since the start")
+    users_of(node.store).require_password("changed since the start")
     leader = FakeNode()
     leader.addr = f"127.0.0.1:{asking._listener.port - 2}"
     try:

@@ -39,7 +39,7 @@ class PasswordFile:
         """Apply a change of the file. Connections that have logged in stay open."""
         old, new = self._users.own_password, self._text.get()
         if old is not None and old != new:
-            self._users.ask_for(new)
+            self._users.require_password(new)
 
     def _check(self, old: str, new: str) -> None:
         """Raise ConfigError for a spoilt file, or one that would only seem to revoke a password."""

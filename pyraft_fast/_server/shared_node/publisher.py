@@ -1,7 +1,7 @@
 """Keeps the clients' mirrors up to date: each gets a copy of the machines, and then every change.
 
     serving thread           relay loop                       client
-    Journal ── changes ────► a Subscriber for each mirror ──► Mirror
+    Publisher ── changes ──► a Subscriber for each mirror ──► Mirror
 
 A mirror gets these messages, of which the first four make up a copy:
 
@@ -68,7 +68,7 @@ def _history_rows(history: list[BufferedChange]) -> Iterator[list[object]]:
         yield [change.entry, change.place, change.view.store_name, change.name, change.stored]
 
 
-class Journal:
+class Publisher:
     """Collects changes in the serving thread, and passes them to `subscribers` in `loop`."""
 
     def __init__(
@@ -205,8 +205,8 @@ class Journal:
 class Subscriber:
     """Sends copies and changes to one client, as fast as that reads them. Relay loop only."""
 
-    def __init__(self, journal: Journal, channel: Channel) -> None:
-        self._journal = journal
+    def __init__(self, publisher: Publisher, channel: Channel) -> None:
+        self._publisher = publisher
         self._channel = channel
         self._is_current = False  # it has a copy, or gets one before `_updates`
         self._copy: Iterator[bytes] = iter(())
@@ -214,11 +214,11 @@ class Subscriber:
         self._updates_bytes = 0
         self._syncs: list[int] = []  # requests to answer after the updates
         self._has_work = asyncio.Event()
-        journal.subscribers.add(self)
+        publisher.subscribers.add(self)
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
-        self._journal.subscribers.discard(self)
+        self._publisher.subscribers.discard(self)
         self._task.cancel()
 
     def restart(self, copy: Iterator[bytes]) -> None:
@@ -250,7 +250,7 @@ class Subscriber:
         # The flush runs as a read at the node's read level. If that is linearizable, it waits for
         # every acknowledged write. Its updates reach the relay loop before `queue` does, so the
         # answer follows them.
-        pending = self._journal.engine.calls.read_here("sync", self._journal.flush)
+        pending = self._publisher.engine.calls.read_here("sync", self._publisher.flush)
         pending.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
 
     async def _run(self) -> None:
@@ -260,8 +260,8 @@ class Subscriber:
             error = None
             if not self._is_current:
                 try:
-                    await self._journal.engine.calls.read_here(
-                        "copy", lambda: self._journal.copy(self)
+                    await self._publisher.engine.calls.read_here(
+                        "copy", lambda: self._publisher.copy(self)
                     )
                     continue  # `restart` has been called
                 except Exception as refusal:
