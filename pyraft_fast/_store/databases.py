@@ -124,6 +124,9 @@ class Databases[StoreT: OwnedDatabase]:
             found = self._attached.setdefault(kind, kind(self))
         return found
 
+    def reset_stats(self) -> None:
+        self.expired_keys = 0
+
     def __len__(self) -> int:
         """The number of stores that have been created."""
         return 1 + len(self._others)

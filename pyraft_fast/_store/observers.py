@@ -126,6 +126,9 @@ class KeyObservers:
         self.tracks_uses = uses is not None
         self.on_switch()
 
+    def reset_stats(self) -> None:
+        self.evicted = 0
+
     def note_missing_limit(self, is_missing: bool) -> None:
         """Record whether there is an LRU or LFU policy without maxmemory, for OBJECT's error."""
         self.lacks_limit = is_missing

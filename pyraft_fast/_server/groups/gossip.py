@@ -61,13 +61,19 @@ class Gossip:
             and (is_down({"nid": nid}, member) or not member.get("ready", True))
         ]
 
-        claims, version = self._topology.claims, state.directory.version
-        report = Report(members, local_node.is_current, down, claims, version, self._commands)
-        report.script_steps = base_steps(local_node.router.store.databases)
-        report.voters = [member_id(token, voter) for voter in local_node.voters()]
         membership = local_node.host.engine.status.members
-        report.raft_cluster = membership.cluster
-        report.replaced = replaced_clusters(membership.ancestors, membership.cluster)
+        report = Report(
+            members,
+            is_serving=local_node.is_current,
+            down=down,
+            claims=self._topology.claims,
+            version=state.directory.version,
+            commands=self._commands,
+            script_steps=base_steps(local_node.router.store.databases),
+            raft_cluster=membership.cluster,
+            replaced=replaced_clusters(membership.ancestors, membership.cluster),
+            voters=[member_id(token, voter) for voter in local_node.voters()],
+        )
         self._receive(state.number, report)
         return report
 

@@ -251,4 +251,5 @@ class EngineStatus:
         if self._thread.service is not None:
             self._thread.service.front.stats.reset()
             self._thread.service.replica.reset_stats()
-            self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0
+            self._host.store.changes.reset_stats()
+            self._host.store.databases.reset_stats()

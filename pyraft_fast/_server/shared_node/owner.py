@@ -273,14 +273,12 @@ class ClientChannel(Channel):
 
     def on_waiting(self) -> None:
         """Note that a newer worker needs the node now, which starts the replacement."""
-        if self.process is not None and self.process.change:
-            self.process.release_age = ReleaseAge.WAITING
+        if self.process is not None and self.process.mark_waiting():
             self._owner.note_reload()
 
     def on_superseded(self) -> None:
         """Note that a worker has an older release than ours, which only it can know."""
-        if self.process is not None and not self.process.change:
-            self.process.release_age = ReleaseAge.OLDER
+        if self.process is not None and self.process.mark_older():
             self._owner.note_reload()
 
     def on_catch_up(self, number: int) -> None:

@@ -46,8 +46,8 @@ OVERLAP_SECONDS_MAX: Final = 60.0
 class ReleaseAge(enum.Enum):
     """A worker's release, compared with that of this process.
 
-    `meet` detects only newer releases, and takes all others for SAME. `owner` changes that to
-    OLDER, or NEWER to WAITING, when the worker itself says so (see `own_release`).
+    `meet` detects only newer releases, and takes all others for SAME. That changes to OLDER, or
+    NEWER to WAITING, when the worker itself says so (see `own_release`).
     """
 
     OLDER = enum.auto()
@@ -64,6 +64,18 @@ class ConnectedProcess:
     release_age: ReleaseAge
     change: str
     joined_at: float
+
+    def mark_waiting(self) -> bool:
+        """The worker needs the node now. Return whether that matters, because it is newer."""
+        if self.change:
+            self.release_age = ReleaseAge.WAITING
+        return bool(self.change)
+
+    def mark_older(self) -> bool:
+        """The worker says that its release is older. Return False if we have found it newer."""
+        if not self.change:
+            self.release_age = ReleaseAge.OLDER
+        return not self.change
 
 
 class Succession:

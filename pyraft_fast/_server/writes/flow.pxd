@@ -19,6 +19,10 @@ cdef class FlowControl:
     cdef double _credit_at, _timed_born, _round_trip_seconds
     cdef bint _has_round_trip
 
+    cdef void note_queued(self, Py_ssize_t nbytes) noexcept
+    cdef void note_dequeued(self, Py_ssize_t nbytes) noexcept
+    cdef void note_grown(self, Py_ssize_t nbytes) noexcept
+    cdef void note_retired(self, Py_ssize_t nbytes) noexcept
     cdef bint has_room(self, Py_ssize_t sent_count, Py_ssize_t nbytes) except -1
     cdef bint _fits_window(self, long long nbytes) except -1
     cdef void widen(self, Py_ssize_t nbytes) noexcept

@@ -52,6 +52,25 @@ class FlowControl:
         self._round_trip_seconds = 0.0
         self._has_round_trip = False
 
+    # The bytes in each queue. `note_sent` counts those of a batch that has just left.
+
+    def note_queued(self, nbytes: int) -> None:
+        self.unsent_bytes += nbytes
+
+    def note_dequeued(self, nbytes: int) -> None:
+        self.unsent_bytes -= nbytes
+
+    def note_grown(self, nbytes: int) -> None:
+        """More commands have joined a batch that is sent."""
+        self.sent_bytes += nbytes
+
+    def note_retired(self, nbytes: int) -> None:
+        """A sent batch is applied, or was given up."""
+        self.sent_bytes -= nbytes
+
+    def note_all_retired(self) -> None:
+        self.sent_bytes = 0
+
     # The window
 
     def has_room(self, sent_count: int, nbytes: int) -> bool:

@@ -316,7 +316,7 @@ class Proposer:
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
-        self.flow.unsent_bytes += batch.nbytes
+        self.flow.note_queued(batch.nbytes)
 
     def tick(self) -> None:
         """Propose an empty batch, whose timestamp expires keys."""
@@ -432,7 +432,7 @@ class Proposer:
             self._growing = None
             return False
         sent.add(count, payload, batch.ops)
-        self.flow.sent_bytes += len(payload)
+        self.flow.note_grown(len(payload))
         return True
 
     def _may_grow(self, batch: OpenBatch) -> bool:
@@ -465,7 +465,7 @@ class Proposer:
     def _close(self) -> None:
         batch = self._open_next()
         self._unsent.append(batch)
-        self.flow.unsent_bytes += batch.nbytes
+        self.flow.note_queued(batch.nbytes)
         self.flow.check_full(self._unsent.size)
 
     def _open_next(self) -> OpenBatch:
@@ -485,7 +485,7 @@ class Proposer:
 
     def _next_unsent(self) -> OpenBatch:
         batch = self._unsent.popleft()
-        self.flow.unsent_bytes -= batch.nbytes
+        self.flow.note_dequeued(batch.nbytes)
         return batch
 
     def _send(self, batch: OpenBatch) -> None:
@@ -665,7 +665,7 @@ class Proposer:
 
     def _next_sent(self) -> SentBatch:
         batch = self._sent.popleft()
-        self.flow.sent_bytes -= batch.nbytes
+        self.flow.note_retired(batch.nbytes)
         self.router.batch_retired(batch.number)
         if batch is self._growing:
             self._growing = None
@@ -709,7 +709,7 @@ class Proposer:
 
         sent = self._sent
         self._sent = Queue()
-        self.flow.sent_bytes = 0
+        self.flow.note_all_retired()
         self.router.session_ended()
         for batch in sent:
             if batch.ops:

@@ -78,6 +78,10 @@ class Editor:
         self.zxid += 1
         return 0, body
 
+    def continue_after(self, zxid: int) -> None:
+        """Give later requests a higher zxid than this one, which another cluster has issued."""
+        self.zxid = max(self.zxid, zxid + 1)
+
     def _multi(self, parts: list[Write]) -> bytes:
         before = self.znodes.copy(), self.data.copy(), self.events.copy(), self._ephemerals
         results: list[bytes] = []

@@ -152,7 +152,7 @@ class Tree(Machine, name="zookeeper", version=1):
             raise CommandError(f"the zxid {zxid} leaves no room for later ones")
 
         editor = self._editor(0, [])
-        editor.zxid = max(editor.zxid, zxid + 1)
+        editor.continue_after(zxid)
         for path in sorted(self.znodes, reverse=True) if is_first else ():
             if path not in BUILT_IN:  # left by an import that was interrupted
                 editor.remove(path)
