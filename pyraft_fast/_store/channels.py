@@ -106,6 +106,9 @@ class Channels:
         # Called when `has_event_subscribers` changes.
         self.on_events: Callable[[], None] = lambda: None
 
+    def watch_event_subscribers(self, changed: Callable[[], None]) -> None:
+        self.on_events = changed
+
     def attach_census(self, census: Any) -> None:
         self.census = census
 

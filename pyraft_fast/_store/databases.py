@@ -124,6 +124,10 @@ class Databases[StoreT: OwnedDatabase]:
             found = self._attached.setdefault(kind, kind(self))
         return found
 
+    def expect_aliases(self) -> None:
+        """Note that two keys may share a value from now on."""
+        self.may_have_aliases = True
+
     def reset_stats(self) -> None:
         self.expired_keys = 0
 

@@ -91,7 +91,7 @@ class KeyObservers:
         # While the script of a client that caches keys runs: hears of each of its reads.
         self.on_read: OnRead | None = None
         self.lacks_limit = False  # uses would be tracked if maxmemory were set
-        channels.on_events = self.switched
+        channels.watch_event_subscribers(self.switched)
         self._is_noting = False
 
     def attach_node(
@@ -103,6 +103,12 @@ class KeyObservers:
 
     def attach_dispatcher(self, on_switch: Callable[[], None]) -> None:
         self.on_switch = on_switch
+
+    def attach_machines(self, on_replaced: Callable[[], None]) -> None:
+        self.on_replaced = on_replaced
+
+    def feed_began(self) -> None:
+        self.has_feed = True
 
     def filter_expiry(self, hides: Callable[..., bool] | None) -> None:
         self.hides_expiry = hides

@@ -785,7 +785,7 @@ class Store:
         elif code == WATCH:
             self.watches.load(key, value)
         elif code == ALIAS:
-            self.databases.may_have_aliases = True
+            self.databases.expect_aliases()
             load_alias(self, value)
         elif code == EXPIRING_HASH or (code != ABSENT and not self.data.load(key, code, value)):
             # `data.load` stores a small collection in packed form, and returns False for any other

@@ -17,5 +17,5 @@ def writing(
         return JournaledHandler(function, store, HandlerChecker(store, name)).call
     if not store.behaviour.guards_handlers:
         return function
-    store.databases.may_have_aliases = True
+    store.databases.expect_aliases()
     return WriteHandler(function, store, OldChecker(store, name)).call

@@ -94,7 +94,7 @@ class Machines:
             node.store, rules_of, self._earlier_levels.enter, in_direct_read, cluster
         )
         self.feed = Feed(self._transaction)
-        node.store.changes.on_replaced = self._replaced
+        node.store.changes.attach_machines(on_replaced=self._replaced)
         self._executor = MachineExecutor(self._transaction, self._find_view, lambda: self.versions)
         self.versions: Registry = Registry(self._transaction, self._executor, self._earlier_levels)
         # For each store's name: its machine's lineage, and the view of each version.

@@ -313,7 +313,7 @@ class InProcessReplica(NodeService):
 
         # `replica.begin` has just set `wake`, which schedules background work, so we must clear it
         # afterwards. Without it, a read builds a missing index at once, however large that is.
-        self.node.store.background_jobs.wake = None
+        self.node.store.background_jobs.run_with(None)
         self.node.machines.feed.make_future = partial(NextChange, self.owner)
 
         # A real node buffers changes from its start if the program has called `node.changes` before

@@ -24,7 +24,7 @@ from pyraft_fast._server.shared_node.family import is_trusted
 from pyraft_fast._server.shared_node.farewell import prepare_for_exit
 from pyraft_fast._server.shared_node.publisher import Publisher, Subscriber
 from pyraft_fast._server.shared_node.rendezvous import GREETING, PROTOCOL
-from pyraft_fast._server.shared_node.succession import ConnectedProcess, ReleaseAge, Succession
+from pyraft_fast._server.shared_node.succession import ConnectedProcess, Succession
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 

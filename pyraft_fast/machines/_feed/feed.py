@@ -279,9 +279,9 @@ class Feed:
 
     def keep(self) -> None:
         """Buffer changes from now on, even if there is no reader yet."""
-        self._transaction.feed = self
+        self._transaction.report_changes_to(self)
         # A follower then asks to hear of each commit at once, so that readers do not lag.
-        self._store.changes.has_feed = True
+        self._store.changes.feed_began()
 
     # In reads
 

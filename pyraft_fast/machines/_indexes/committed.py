@@ -78,10 +78,7 @@ class CommittedIndexes(DerivedIndex):
 
     def _clear(self) -> None:
         for index in self.indexes:
-            index.sorted = SortedEntries()
-            index.gaps = {}
-            index.failures = {}
-            index.in_flight = None
+            index.clear()
         self._sorted = [index.sorted for index in self.indexes]
         self.is_ready = False
         self._layers = []

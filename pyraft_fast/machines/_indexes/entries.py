@@ -204,6 +204,13 @@ class Entries:
         self.bit = 0  # stands for it in a `FieldWatch`
         self.in_flight: Layer | None = None  # the changes in flight, as of a write's last query
 
+    def clear(self) -> None:
+        """Start over without any items."""
+        self.sorted = SortedEntries()
+        self.gaps = {}
+        self.failures = {}
+        self.in_flight = None
+
     def between(self, first: bytes, end: bytes) -> Iterator[bytes]:
         """Yield all entries from `first` up to `end` that have neither None nor NaN."""
         return all_between(self.sorted, first, end)

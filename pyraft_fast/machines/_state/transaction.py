@@ -134,6 +134,23 @@ class MachineTransaction:
         self.refuse_nested = _refuse_nested
         self.unreadable = _unreadable
 
+    def write_defaults_with(self, writer: DefaultRequests) -> None:
+        self.default_writer = writer
+
+    def watch_timers(self, changed: Callable[[], object]) -> None:
+        self.on_timers = changed
+
+    def report_changes_to(self, feed: ChangeFeed | None) -> None:
+        self.feed = feed
+
+    def begin_migrate(self, scan_items_max: int) -> None:
+        """The open command is a `migrate`, which may scan tables up to that size (0: any)."""
+        self.scan_items_max = scan_items_max
+        self.migrate_signal = None
+
+    def end_migrate(self) -> None:
+        self.scan_items_max = 0
+
     def adopt_decimals(self) -> None:
         """From now on, give every command a copy of this thread's decimal context.
 

@@ -19,7 +19,7 @@ from pyraft_fast.machines._versions.labels import (
 from pyraft_fast.machines._versions.losses import Cause, Loss
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import Schema, Type, record_fields
-from pyraft_fast.machines._versions.strict_comparison import differences, strict_losses
+from pyraft_fast.machines._versions.strict_comparison import strict_losses
 
 
 def field_losses(
@@ -59,15 +59,15 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
     # A removed field may have been renamed to another field of the machine. For a field that
     # remains, the `Stored(name=...)` annotations that matter are those inside its records.
     stated = release.shape.stated if form is None else form.traits.stated
-    evolution = Evolution(entry.removed, stated, release.dropped)
-    evolution.has_whole_decimals = entry.history is not None
+    has_whole_decimals = entry.history is not None
+    evolution = Evolution(entry.removed, stated, release.dropped, has_whole_decimals)
 
     if old is None:  # the field is new, or returns after a removal
         evolution.bring_back(field, new[field])
     elif field in new:
         evolution.compare_field(field, old, new[field])
     elif release.version != entry.version:  # a migration must convert or drop it
-        evolution.losses += differences(field, old, None)
+        evolution.lose(field, old)
     else:
         # The field is removed within a version, or renamed. Only timers can take over from timers.
         candidates = release.shape.timers if is_timers(old) else new
@@ -78,7 +78,7 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
         )
         # Timers in a removed field would never fire, so that is a loss too.
         if is_timers(old) and not evolution.losses:
-            evolution.losses += differences(field, old, None)
+            evolution.lose(field, old)
     return evolution
 
 

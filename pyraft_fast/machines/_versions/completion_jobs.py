@@ -80,7 +80,7 @@ class CompletionJobs:
             if is_done:
                 return
 
-        context.progress = f"filling {field} in a separate process"
+        context.show_progress(f"filling {field} in a separate process")
         # The child inherits the generator, and so continues after the pages sent above.
         with closing(context.fork(lambda: map(tuple, pages))) as child:
             yield from context.join(child, release)
@@ -136,7 +136,7 @@ class CompletionJobs:
         context = self._context
         schema_before = self._lineage.entry.schema
         item_count = max(len(release.view_of(field).data), 1)
-        context.progress = f"filling {field}: {min(page.visited / item_count, 1):.0%}"
+        context.show_progress(f"filling {field}: {min(page.visited / item_count, 1):.0%}")
         if page.items:
             yield from context.submit("fill", page.store_name, page.items)
         else:

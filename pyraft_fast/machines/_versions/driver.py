@@ -31,7 +31,7 @@ from pyraft_fast.machines._versions.recording import (
     with_new_members,
 )
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
+from pyraft_fast.machines._versions.rendezvous import Rendezvous
 from pyraft_fast.machines._versions.renewal import renew
 from pyraft_fast.machines._versions.steps import step_words
 
@@ -100,7 +100,7 @@ class MigrationDriver:
             self._timer.cancel()
             self._job.close()
             self._job = None
-            self.context.progress = ""
+            self.context.end_jobs()
 
     def _resume(self) -> None:
         """Run the job until it next waits, and set a timer for the rest."""
@@ -113,7 +113,7 @@ class MigrationDriver:
         finally:
             if seconds is None:
                 self._job = None
-                self.context.progress = ""
+                self.context.end_jobs()
             else:
                 self._timer = self.context.cluster.loop.call_later(seconds, self._resume)
 
@@ -132,8 +132,7 @@ class MigrationDriver:
                 yield from self._report(error)
                 return
             finally:
-                # Other machines must not count on the progress of an attempt that has ended.
-                self._rendezvous.phase = Phase.UNREHEARSED
+                self._rendezvous.withdraw()
 
     def _report(self, error: Exception) -> Job:
         """Record why a job has failed, and let the machine take writes again."""

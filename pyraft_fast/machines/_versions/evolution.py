@@ -42,18 +42,26 @@ class Evolution:
     """
 
     def __init__(
-        self, left_behind: Mapping[str, Type], stated: Mapping[str, str], dropped: Collection[str]
+        self,
+        left_behind: Mapping[str, Type],
+        stated: Mapping[str, str],
+        dropped: Collection[str],
+        has_whole_decimals: bool = True,
     ) -> None:
         self._left_behind = left_behind
         self._stated = stated
         self._dropped = dropped
         self._advice = AnnotationAdvice(left_behind, stated)
-        self.has_whole_decimals = True  # they are stored as ints, which needs level 12
+        self._has_whole_decimals = has_whole_decimals  # stored as ints, which needs level 12
         self.losses: list[Loss] = []  # why the class cannot use the data
         self.doubts: list[Loss] = []
         self.removed: dict[str, Type] = {}  # the fields that the class lacks, by path
         self.added: dict[str, Type] = {}  # the fields of records that only the class has
         self.notes: dict[str, str] = {}  # new values that the earlier release cannot read
+
+    def lose(self, name: str, old: Type) -> None:
+        """Count a whole field of a machine as lost."""
+        self.losses += differences(name, old, None)
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
         """Compare a whole field of a machine."""
@@ -99,7 +107,7 @@ class Evolution:
     ) -> None:
         """Note `loss` as a loss or a doubt, if the `added` alternatives do not make up for it."""
         # Whole Decimals are stored as ints, which the earlier release can read.
-        is_fraction = self.has_whole_decimals and (gone, added) == (["int"], ["Decimal"])
+        is_fraction = self._has_whole_decimals and (gone, added) == (["int"], ["Decimal"])
         if "int" in gone and new.keys() & {"float", "Decimal"}:
             gone.remove("int")
             if "float" in new:

@@ -47,6 +47,13 @@ class JobContext:
         """Base the next job's steps on the catalog entry as it is now."""
         self._expected_serial = self.lineage.entry.serial
 
+    def show_progress(self, text: str) -> None:
+        self.progress = text
+
+    def end_jobs(self) -> None:
+        """No job is left, so there is no progress to show."""
+        self.progress = ""
+
     # The other nodes
 
     def is_shared(self, release: Release) -> bool:
@@ -141,7 +148,8 @@ class JobContext:
         def detached() -> Iterable[Any]:
             transaction = self.lineage.transaction
             # The child has no event loop, and no readers to wake.
-            transaction.store.background_jobs.wake = transaction.feed = None
+            transaction.store.background_jobs.run_with(None)
+            transaction.report_changes_to(None)
             return function()
 
         return ForkedJob(detached, self.cluster.folder)

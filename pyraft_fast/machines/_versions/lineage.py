@@ -9,7 +9,8 @@ its classes, and again when the recorded class changes. `refusal` then tells whe
 can run a command at all.
 """
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -88,9 +89,7 @@ class Lineage:
         self._single_values = transaction.databases.enter(self.name).data
         self.awaited = partial(program.awaited_by, self)
 
-        # The leader's job puts its `Migration` here while it submits the switch, so that
-        # `Registry.compute_switch` can run it.
-        self.migration: PreparedSwitch | None = None
+        self.migration: PreparedSwitch | None = None  # see `switching`
         # The last step that took effect, with its arguments. The leader's job checks that it is the
         # one that it has proposed.
         self.last_step: list[Any] = []
@@ -110,6 +109,20 @@ class Lineage:
             self.follow_catalog()
         return self._entry
 
+    @contextmanager
+    def switching(self, migration: PreparedSwitch) -> Iterator[None]:
+        """Offer `migration` to `Registry.compute_switch`, while the leader submits the switch."""
+        self.migration = migration
+        try:
+            yield
+        finally:
+            self.migration = None
+
+    def step_applied(self, action: str, arguments: Iterable[Any]) -> None:
+        """A step has changed this machine's entry in the catalog."""
+        self.last_step = [action, *arguments]
+        self.follow_catalog()
+
     def follow_catalog(self) -> None:
         """Set up the defaults and conversions that the catalog names, and end all others."""
         self._entry_bytes = self._catalog.get(self.name)
@@ -126,8 +139,7 @@ class Lineage:
         )
 
         for release in self.releases.values():
-            release.follow_types(has_exact_types)
-            release.has_legacy_entry = not is_current
+            release.follow_entry(has_exact_types, is_legacy=not is_current)
             set_up_views(release, entry)
             if release.version == entry.version and not entry.is_computed:
                 self._resume_old_conversions(release)

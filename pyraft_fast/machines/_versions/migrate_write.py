@@ -119,8 +119,7 @@ class MigrateWrite:
                 view = release.view_of(name)
                 view.misread[view.store_name if name in release.tables else name] = mismatches
             transaction.begin(f"{self._lineage.name}.migrate", True, False)
-            transaction.scan_items_max = items_max
-            transaction.migrate_signal = None
+            transaction.begin_migrate(items_max)
             yield
         except Misread as error:
             raise CommandError(
@@ -129,7 +128,7 @@ class MigrateWrite:
             ) from None
         finally:
             transaction.end()
-            transaction.scan_items_max = 0
+            transaction.end_migrate()
             for view in views:
                 view.misread.clear()
             swap_renamed(self._transition)

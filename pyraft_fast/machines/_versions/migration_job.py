@@ -88,7 +88,7 @@ class MigrationJob:
 
     def _rehearse(self, release: Release, is_small: bool) -> Generator[float, None, bool]:
         """Try the migration, and return whether the changes of `migrate` fit into one log entry."""
-        self._context.progress = f"rehearsing version {release.version}"
+        self._context.show_progress(f"rehearsing version {release.version}")
         # A `Migration` remembers the values that it has converted, so the rehearsal gets its own.
         rehearse = Migration(self._lineage, release, self._context.executor).rehearse
         fits = DECLINED
@@ -140,7 +140,9 @@ class MigrationJob:
         budget = PASSES_MAX * count_left()
         while budget > 0 and count_left() > thresholds.switch_items_max:
             field = max(converters, key=lambda field: converters[field].left)
-            context.progress = f"converting {field} ahead: {converters[field].left:,} items left"
+            context.show_progress(
+                f"converting {field} ahead: {converters[field].left:,} items left"
+            )
             page, taken = self._convert_page(converters[field])
             budget -= taken
             yield from context.submit("load", migration.release.tables[field].store_name, page)
@@ -200,12 +202,11 @@ class MigrationJob:
             raise TryAgain
 
         self.is_switching = True
-        lineage.migration = migration
         try:
-            yield from self._context.submit_as(command, action, *arguments)
+            with lineage.switching(migration):
+                yield from self._context.submit_as(command, action, *arguments)
         finally:
             self.is_switching = False
-            lineage.migration = None
             self._context.cluster.switched()
         if lineage.entry.version != release.version:
             raise TryAgain

@@ -74,7 +74,7 @@ class Registry(MachineVersions):
     def attach(self, cluster: MigrationHost) -> None:
         """Connect to a node that starts serving."""
         self.cluster = cluster
-        self._transaction.default_writer = DefaultWriter(cluster)
+        self._transaction.write_defaults_with(DefaultWriter(cluster))
         # Each command gets a copy of this thread's decimal context, whichever thread runs it.
         self._transaction.adopt_decimals()
         self._drivers = {}
@@ -365,7 +365,7 @@ class Registry(MachineVersions):
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
         """Call `changed` whenever a timer is stored or removed."""
-        self._transaction.on_timers = changed
+        self._transaction.watch_timers(changed)
 
     def timers_changed(self) -> None:
         """Have the leader look for its next timer again."""

@@ -56,7 +56,7 @@ class Release:
     ) -> None:
         self.machine = machine
         # The class as it is declared. `shape`, `current` and `tables` say the same, unless the
-        # state is still stored in the way of release 0.11; see `follow_types`.
+        # state is still stored in the way of release 0.11; see `follow_entry`.
         self.declared = Description(shape_of(type(machine)), is_legacy=False)
         self.shape, self.current = self.declared.shape, self.declared
         self._level11 = self.declared
@@ -99,8 +99,9 @@ class Release:
             *self.shape.drops,
         }
 
-    def follow_types(self, has_exact_types: bool) -> None:
+    def follow_entry(self, has_exact_types: bool, is_legacy: bool) -> None:
         """Describe the state as the class declares it, or else as release 0.11 stores it."""
+        self.has_legacy_entry = is_legacy
         current = self.declared if has_exact_types else self._level11
         if current is self.current:
             return

@@ -35,6 +35,10 @@ class Rendezvous:
         self.lineage = context.lineage
         self.phase = Phase.UNREHEARSED
 
+    def withdraw(self) -> None:
+        """End an attempt, on whose progress the other machines must then not count."""
+        self.phase = Phase.UNREHEARSED
+
     def reach(self, phase: Phase, meanwhile: Callable[[], Iterable[float]] = no_job) -> Job:
         """Announce a phase, and wait until all partners have reached it.
 

@@ -104,8 +104,7 @@ class MigrationSteps:
         )
 
         if lineage is not None:
-            lineage.last_step = [action, *arguments]
-            lineage.follow_catalog()
+            lineage.step_applied(action, arguments)
         if self._has_switched:
             self._announce_switch(lineage)
         elif lineage is not None and before.recorded_class != after.recorded_class:

@@ -797,7 +797,6 @@ def test_the_feed_waits_for_generated_defaults_and_makes_none_up() -> None:
 
 @pytest.mark.parametrize(("is_on", "note"), [(True, "a fraction"), (False, "Decimal")])
 def test_an_int_release_reads_whole_decimals_only_if_they_are_stored_as_ints(is_on, note) -> None:
-    evolution = Evolution({}, {}, ())
-    evolution.has_whole_decimals = is_on
+    evolution = Evolution({}, {}, (), has_whole_decimals=is_on)
     evolution.compare_field("total", {"int": {}}, {"Decimal": {}})
     assert evolution.notes == {"total": f"can be {note}"}
