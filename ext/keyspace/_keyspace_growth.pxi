@@ -36,7 +36,7 @@ cdef inline object dict_of(PyObject* value):
     return members if type(members) is dict else None
 
 
-cdef inline int grow_value(Keyspace data, object key, PyObject* value) except -1:
+cdef inline int grow_value(GrowingDict data, object key, PyObject* value) except -1:
     """Do a step of resizing for a value that a write is about to fetch, if it is nearly full.
 
     The caller must not own a reference yet, or the dict would seem to be in use.
@@ -47,7 +47,7 @@ cdef inline int grow_value(Keyspace data, object key, PyObject* value) except -1
     return 0
 
 
-cdef bint step_towards_next_table(Keyspace data, key, members, Py_ssize_t extra) except -1:
+cdef bint step_towards_next_table(GrowingDict data, key, members, Py_ssize_t extra) except -1:
     """Add entries of `members` to its next table, and return whether any are left to add.
 
     `extra` enlarges the step. If the table is complete and the dict is unused, it is switched in.
@@ -66,7 +66,7 @@ cdef bint step_towards_next_table(Keyspace data, key, members, Py_ssize_t extra)
     return table.growth.place < dict_places(members)
 
 
-cdef bint grow_idle_values(Keyspace data) except -1:
+cdef bint grow_idle_values(GrowingDict data) except -1:
     """Take a larger step for one value, and free the tables of values that are gone.
 
     Returns whether another call would get further.

@@ -7,9 +7,6 @@
 # - nothing else refers to it or to a container in it, since a change through that reference would
 #   be lost; and
 # - it is quick to unpack. Its *cost* is its characters plus `ELEMENT_COST` for each element.
-#
-# This file also has the results of `data.keys()`, `values()` and `items()`; the last two unpack
-# values for a loop.
 
 include "packed_cost.pxi"
 
@@ -42,7 +39,7 @@ def pack_as(kind, int code, /):
     if kind in _forms:
         _kinds[code] = kind
     if _forms.get(kind) != FORM_TREE:
-        _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
+        _forms_by_code[<unsigned char> code] = FORM_DICT if kind is dict else _forms.get(kind, 0)
     # Any dict or list of texts is a valid value of these types, so the snapshot's reader may pack
     # it without decoding it.
     if kind is dict or _forms.get(kind) in (FORM_DEQUE, FORM_ITEMS):
@@ -94,7 +91,7 @@ cdef inline bint never_packs(PyObject* value) noexcept:
 
 cdef object unpack(object packed, bint keeps_raw=False):
     """Unpack a value into a new object. With `keeps_raw`, a hash or list may get raw texts."""
-    cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_DEQUE)
+    cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (FORM_DICT, FORM_DEQUE)
     # Our argument may be borrowed from the keyspace. Building a value such as a UUID can start the
     # garbage collector, whose finalizers let other code replace the key and free these bytes.
     kept = packed
@@ -270,75 +267,3 @@ cdef bint can_pack_all(PyObject* held, int depth, Py_ssize_t* cost) except -1:
         if not can_pack(<PyObject*> PySequence_Fast_GET_ITEM(<object> held, at), depth + 1, cost):
             return False
     return True
-
-
-cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
-    """Show the garbage collector a keyspace's tracker, deadlines and warm keys, but no entries.
-
-    No value refers back to the keyspace, so no cycle runs through them. This saves the garbage
-    collector from walking millions of keys.
-    """
-    cdef Keyspace shown = <Keyspace> data
-    cdef PyObject** parts = [
-        <PyObject*> shown.tracker, <PyObject*> shown.deadlines, <PyObject*> shown.warm
-    ]
-    cdef int at, found
-    for at in range(3):
-        found = visit(parts[at], arg) if parts[at] != NULL else 0
-        if found:
-            return found
-    return 0
-
-
-def remaining_keys(Keyspace data, keys):
-    """Yield the `keys` that have not expired and still exist. Writes go on while a thread walks."""
-    for key in keys:
-        if not data.hides(key) and PyDict_Contains(data, key):
-            yield key
-
-
-class LiveKeys(KeysView):
-    """The keys view of a keyspace, for code outside a write."""
-
-    __slots__ = ()
-
-    def __iter__(self):
-        return iter(self._mapping)
-
-    def __reversed__(self):
-        return reversed(self._mapping)
-
-    def __repr__(self):
-        return repr(dict.fromkeys(self).keys())
-
-
-class LiveItems(ItemsView):
-    """The items view of a keyspace, which unpacks values."""
-
-    __slots__ = ()
-
-    def __iter__(self):
-        cdef Keyspace data = self._mapping
-        for key in data:
-            yield key, data.for_loop(key)
-
-    def __reversed__(self):
-        cdef Keyspace data = self._mapping
-        for key in reversed(data):
-            yield key, data.for_loop(key)
-
-
-class LiveValues(ValuesView):
-    """The values view of a keyspace, which unpacks values."""
-
-    __slots__ = ()
-
-    def __iter__(self):
-        cdef Keyspace data = self._mapping
-        for key in data:
-            yield data.for_loop(key)
-
-    def __reversed__(self):
-        cdef Keyspace data = self._mapping
-        for key in reversed(data):
-            yield data.for_loop(key)

@@ -16,7 +16,6 @@ ctypedef int (*SetItem)(object items, Py_ssize_t at, object item) except -1
 
 cdef enum:
     EXPOSED_KEYS_MAX = 65536
-    WARNED_BYTES = 8 << 20  # of raw texts that were decoded for programs
 
 cdef Py_ssize_t* _raw_count = raw_counter()  # points at the number of raw texts that exist
 # Another thread may expose a list while the log is applied. Unlike a method call, the slot cannot
@@ -26,11 +25,7 @@ cdef bint _has_exposed = False  # whether the program has ever fetched a contain
 cdef Py_ssize_t _decoded_bytes = 0  # by `counted_str`, in this process
 
 
-cdef inline bint is_raw(PyObject* value) noexcept:
-    return kind_of(value) == <PyTypeObject*> RawText
-
-
-cdef inline int expose(Keyspace data, object key, object value) except -1:
+cdef inline int expose(PackedDict data, object key, object value) except -1:
     """Decode the raw texts in a value, in place, before a program gets it."""
     global _has_exposed
     if not data.keeps_raw or is_scalar(<PyObject*> value):
@@ -43,17 +38,14 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
     if decode_container(value) > sizes.raw_search_elements_max:
         mark_exposed(data, key, value)
 
-    # The decoded strings take more memory, so warn once there are many.
     if _decoded_bytes > before:
-        data.exposed_bytes += _decoded_bytes - before
-        if data.exposed_bytes > WARNED_BYTES and data.on_exposed is not None:
-            data.on_exposed(data.tracker.handler)
+        data.note_decoded(_decoded_bytes - before)
     return 0
 
 
-cdef int mark_exposed(Keyspace data, object key, object value) except -1:
+cdef int mark_exposed(PackedDict data, object key, object value) except -1:
     """Remember that a container has no raw texts. That only saves time, so it may be forgotten."""
-    if data.tracker.is_applying and data.tracker.is_other_thread():
+    if data.is_changed_elsewhere():
         return 0  # a command may be between `takes_raw` and its change
     if len(data.exposed) >= EXPOSED_KEYS_MAX:  # deleted keys stay in it
         data.exposed.clear()
@@ -105,7 +97,7 @@ cdef Py_ssize_t decode_elements(object items) except -1:
     return at
 
 
-cdef bint takes_raw(Keyspace data, object key) except -1:
+cdef bint takes_raw(PackedDict data, object key) except -1:
     """Whether a raw text may go into the container at `key`. The caller must not hold that yet."""
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL or is_packed(found) or not _has_exposed:
@@ -114,7 +106,7 @@ cdef bint takes_raw(Keyspace data, object key) except -1:
     return data.keeps_raw and refs_of(found) == 1 and key not in data.exposed
 
 
-cdef int adapt_words(Keyspace data, object key, object words) except -1:
+cdef int adapt_words(PackedDict data, object key, object words) except -1:
     """Decode a command's raw words in place, unless the container at `key` may take them."""
     if PyList_Check(words) and not takes_raw(data, key):
         decode_elements(words)
@@ -145,42 +137,3 @@ def raw_string(stored, /):
     if not header or held.data[0] not in (STR_16, STR_32, BIN_16, BIN_32):
         return None
     return raw_text_in(stored, <const char*> held.data + header, held.size - header)
-
-
-cdef u64 raw_digest(RawText text, int level) except? 0:
-    """The digest of a raw text's str.
-
-    `level` is the depth of nesting. If it is negative, the whole text counts. Otherwise a long text
-    counts only by its length and END_BYTES at each end, and the result is cached.
-    """
-    if level < 0:
-        return digest_value(str(text), level)
-    if not text.digest:
-        text.measure()  # sets the `length` and the `width` per character that its str would have
-        if text.length * text.width <= WHOLE_BYTES_MAX:
-            text.digest = digest_value(str(text), level)
-        else:
-            text.digest = digest_of_ends(text)
-    return text.digest
-
-
-cdef u64 digest_of_ends(RawText text) except? 0:
-    """The digest that a long raw text would have as a str, for which only its ends are decoded."""
-    cdef Py_ssize_t count = END_BYTES // text.width
-    cdef Py_ssize_t size = count
-    cdef str head = "", tail = ""
-
-    # A cut through a character leaves up to three wrong ones there.
-    # A character may take several bytes, so decode a quarter more until we have enough.
-    while min(len(head), len(tail)) < count + 3:
-        size = min(size + size // 4, text.size)
-        head = word_text(text.data, size)
-        tail = word_text(text.data + text.size - size, size)
-
-    # A str is digested as it lies in memory, where its widest character sets the size of all. That
-    # one may be in the middle, so we append one as wide, beyond the bytes that are digested.
-    widest = "\xff" if text.width == 1 else "\uffff" if text.width == 2 else "\U0010ffff"
-    ends = "".join([head[:count], tail[len(tail) - count:], widest])
-    # Start from the same type tag and size as `digest_value` does for a str.
-    cdef u64 state = mixed(IS_TEXT * 8 + text.width, <u64> (text.length * text.width))
-    return digest_bytes(PyUnicode_DATA(ends), 2 * END_BYTES, state)

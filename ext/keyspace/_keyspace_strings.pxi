@@ -8,27 +8,13 @@
 
 from cpython.buffer cimport PyBuffer_FillInfo
 
-cdef extern from "packed_value.h":
-    ctypedef struct packed_value:
-        unsigned int size
-        unsigned char code
-        unsigned char* data
-
 cdef extern from "Python.h":
-    bint PyUnicode_IS_ASCII(object text)
     void* PyObject_Realloc(void* block, size_t size)
     void add_ref "Py_INCREF"(PyObject* value)
     void drop_ref "Py_DECREF"(PyObject* value)
 
 cdef enum:
     STRING_BYTES_MAX = 1 << 30
-    # First bytes of msgpack values
-    FIXSTR = 0xA0
-    BIN_16 = 0xC5
-    BIN_32 = 0xC6
-    STR_8 = 0xD9
-    STR_16 = 0xDA
-    STR_32 = 0xDB
 
 
 cdef inline int header_size(PyObject* value) noexcept:
@@ -95,7 +81,7 @@ cdef class StringView:
         return self.data[first:end]
 
 
-cdef StringView view_of(Keyspace data, object key):
+cdef StringView view_of(PackedDict data, object key):
     """The bytes of the value at `key`, or None unless it is a str or bytes, packed or not."""
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL:
@@ -116,7 +102,7 @@ cdef StringView view_of(Keyspace data, object key):
     return view
 
 
-cdef bint pack_unshared(Keyspace data, object key) except -1:
+cdef bint pack_unshared(PackedDict data, object key) except -1:
     """Prepare a string for a change in place: pack it, so that only the keyspace refers to it.
 
     Returns False, and changes nothing, if the value is not a long string that can be packed.
@@ -137,7 +123,7 @@ cdef bint pack_unshared(Keyspace data, object key) except -1:
     return True
 
 
-cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
+cdef packed_value* enlarged(PackedDict data, object key, size_t size) except NULL:
     """Make room for `size` bytes in the unshared packed value at `key`, which may move.
 
     The size is rounded up by at most an eighth, so most appends find the room already there.
@@ -160,7 +146,7 @@ cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
 
 
 cdef int patch_packed(
-    Keyspace data, object key, Py_ssize_t offset, bytes patch, bint as_text
+    PackedDict data, object key, Py_ssize_t offset, bytes patch, bint as_text
 ) except -1:
     """Overwrite part of the unshared packed string at `key`, padding it with zeros if needed.
 
@@ -188,28 +174,3 @@ cdef int patch_packed(
     for at in range(1, header):
         held.data[at] = size >> 8 * (header - 1 - at) & 0xFF
     return 0
-
-
-cdef inline bint is_ascii(object value) noexcept:
-    """Whether a value is a str whose characters are its UTF-8 form."""
-    return type(value) is str and PyUnicode_IS_ASCII(value)
-
-
-cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
-    """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form.
-
-    That needs no unpacking. Without it, a str counts as it lies in memory, as old digests require.
-    `level` is the depth of nesting; if it is negative, no part of a long value is skipped.
-    """
-    cdef StringView view
-    kind = type_of(<PyObject*> value)
-    if kind is bytes or (as_bytes and (kind is str or kind is RawText) and not is_ascii(value)):
-        try:
-            view = StringView(value)
-        except UnicodeEncodeError:  # a lone surrogate; such a str is never packed
-            return safe_digest(value, level)
-        # The tag is that of a one-byte str, so ASCII has the same digest whether packed or not.
-        return digest_span(
-            view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1, level
-        )
-    return safe_digest(unpack(value) if is_packed(<PyObject*> value) else value, level)

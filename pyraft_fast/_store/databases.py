@@ -70,7 +70,7 @@ class _Part(NamedTuple):
     function: Callable[..., Any]
     failure: Any = None  # `DigestedCommand` copies this attribute, but nothing uses it here
     stats: None = None  # statistics go to the enclosing command
-    is_built_in: bool = True
+    spec: None = None
 
 
 class Databases[StoreT: OwnedDatabase]:

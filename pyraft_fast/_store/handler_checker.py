@@ -1,6 +1,6 @@
 """The slow paths of the compiled wrapper around a write handler, which mostly word its errors.
 
-The wrapper finds the problem (`ext/keyspace/_keyspace_transaction.pxi`). If one of these errors
+The wrapper finds the problem (`ext/checks/_keyspace_transaction.pxi`). If one of these errors
 leaves the handler, the journal undoes its write.
 """
 

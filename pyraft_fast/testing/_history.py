@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.running_loop import with_loop
+from pyraft_fast._commands.spec import Source
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._store.full_checks import FULL_CHECK
@@ -125,7 +126,7 @@ class Recorder:
 
         # A built-in command with an `applied` function only stores the result that the leader has
         # computed for a machine's write. It runs none of the program's code, so it cannot differ.
-        if command.is_built_in and command.spec.applied is not None:
+        if command.spec.source is Source.BUILT_IN and command.spec.applied is not None:
             return command.perform
 
         key_recorder = KeyRecorder(self._store, command.target)

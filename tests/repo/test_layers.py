@@ -258,6 +258,41 @@ def test_machines_meet_old_levels_in_one_place() -> None:
     assert level_users == {"machines._state.rules", "machines._state.transaction"}
 
 
+def test_the_keyspaces_dict_translates_without_the_checks(tmp_path: Path) -> None:
+    text = (ROOT / "ext/keyspace/_keyspace.pyx").read_text().partition("\n# The checks\n")[0]
+    assert all(path.name in text for path in ROOT.glob("ext/keyspace/*.pxi"))
+    source = tmp_path / "dict_alone.pyx"
+    source.write_text(text)
+    folders = [f"-I{ROOT / folder}" for folder in (".", "ext/include", "ext/keyspace")]
+    subprocess.run([sys.executable, "-m", "cython", *folders, source], check=True)
+
+
+def cython_names(path: Path) -> tuple[set[str], set[str]]:
+    """The functions and classes that an included file defines, and all other names in its code."""
+    code = re.sub(r'(?s)""".*?"""|#[^\n]*', "", path.read_text())
+    defined = {*re.findall(r"(?m)^(?:cdef class |c?p?def [^(=\n]*?(?=\w+\())(\w+)", code)}
+    return defined, {*re.findall(r"(?<![.\w])\w+", code)} - defined
+
+
+def test_each_file_of_the_keyspaces_dict_uses_only_those_before_it() -> None:
+    text = (ROOT / "ext/keyspace/_keyspace.pyx").read_text()
+    paths = sorted(ROOT.glob("ext/keyspace/*.pxi"), key=lambda path: text.rindex(path.name))
+    used_before: set[str] = set()
+    for path in paths:
+        defined, used = cython_names(path)
+        assert defined and not defined & used_before, path.name
+        used_before |= used
+
+
+def test_the_checks_on_handlers_meet_old_levels_in_few_places() -> None:
+    old = {name for path in ROOT.glob("ext/legacy/*") for name in cython_names(path)[0]}
+    used = {path.stem: cython_names(path)[1] & old for path in ROOT.glob("ext/checks/*.pxi")}
+    assert {name: names for name, names in used.items() if names} == {
+        "_keyspace_data": {"assign_for_old_handler"},
+        "_keyspace_tracker": {"OldNotes", "StoredContainers"},
+    }
+
+
 def test_a_plain_node_loads_no_optional_part(tmp_path: Path) -> None:
     words = [sys.executable, "-c", PLAIN_NODE, f"127.0.0.1:{free_port()}", str(tmp_path)]
     loaded = subprocess.check_output(words, cwd=ROOT, text=True).split()

@@ -208,7 +208,7 @@ class ScriptedNode:
             get_raw={}.get,
             deadlines=None,
             level=LEVEL,
-            outcome=SimpleNamespace(log=[]),
+            outcome=SimpleNamespace(log=[], add_failure=self.noted("failure")),
             databases=SimpleNamespace(
                 attach_once=lambda once: None,
                 enter=lambda _: SimpleNamespace(data={}),

@@ -10,7 +10,7 @@ cdef class BoundCommand(GatedCommand):
     cdef readonly CommandStats stats
     cdef readonly long long target
     cdef readonly Py_ssize_t read_count
-    cdef readonly bint connection, at_once, runs_program, is_built_in
+    cdef readonly bint connection, at_once, runs_program
     cdef readonly bint has_subcommands, has_price, is_machine, is_quick
     cdef readonly object noop
     cdef readonly object noop_if

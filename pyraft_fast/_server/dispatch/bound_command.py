@@ -91,7 +91,6 @@ class BoundCommand(GatedCommand):
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.runs_program = False  # a script, a handler or a machine, which may take any time
         self.is_machine = False
-        self.is_built_in = False  # True for a logged command that runs only our own code
         self.has_subcommands = False
         self.has_price = False  # True if its spec can estimate its work from the data
 
@@ -175,7 +174,6 @@ class BoundCommand(GatedCommand):
         """A write as the log runs it. The gate has checked its words before it was logged."""
         command = BoundCommand(name, function, failures, stats, spec, target)
         command.write = True
-        command.is_built_in = spec.source is Source.BUILT_IN
         return command
 
     @staticmethod

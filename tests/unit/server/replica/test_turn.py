@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import tests
-from pyraft_fast._commands.spec import WRITE, CommandSpec, Source
+from pyraft_fast._commands.spec import WRITE, CommandSpec
 from pyraft_fast._native import _entry
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._server.apply.applier import PIGGYBACKED, NodeFailure
@@ -73,7 +73,7 @@ def logged(world: ScriptedNode, **values: Any) -> None:
 
     for name in values:
         world.dispatch_table[name] = BoundCommand.for_calls(
-            CommandSpec(name, kind=WRITE, source=Source.BUILT_IN), function, {}
+            CommandSpec(name, kind=WRITE), function, {}
         )
 
 

@@ -3,10 +3,10 @@
 # A handler changes stored lists and dicts directly, so we learn what it has done only when it ends.
 # It is not a transaction: if it raises, its changes stay. So the checks run in that case too.
 #
-#     tracker.notes    records which keys the handler touches (_keyspace_notes.pxi)
-#     tracker.stored   checks the containers that it has stored or fetched (_keyspace_writing.pxi)
-#     checker          words errors and warnings, and undoes changes (`OldChecker`)
-#     outcome          gets the digest of its changes (_keyspace_outcome.pxi)
+#     tracker.old_notes  records which keys the handler touches (_keyspace_old_notes.pxi)
+#     tracker.stored     checks the containers that it has stored or fetched (_keyspace_writing.pxi)
+#     checker            words errors and warnings, and undoes changes (`OldChecker`)
+#     outcome            gets the digest of its changes (_keyspace_outcome.pxi)
 #
 # The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.calls` runs the
 # handler's `node.call`s; it is None until one occurs.
@@ -53,7 +53,8 @@ cdef class WriteHandler:
         stored.words, stored.checker = words, self.checker
         # Touched keys are recorded if an outcome is being computed, or if this level may have to
         # undo a change (`keeps_values`).
-        tracker.notes.begin(self.outcome.is_open or stored.keeps_values, expiring)
+        tracker.old_notes.begin(self.outcome.is_open or stored.keeps_values)
+        tracker.notes.begin(expiring)
         tracker.name_handler(self.name)
         cdef Runner outer = tracker.enter(tracker.rules().in_write)
         try:
@@ -86,7 +87,8 @@ cdef class WriteHandler:
         cdef StoredContainers stored = self.tracker.stored
         # This maps each written key to a bool, and each key that was only fetched to its digest at
         # that time. It is None if the keys were not recorded.
-        cdef dict touched = self.tracker.notes.end()
+        cdef dict touched = self.tracker.old_notes.end()
+        self.tracker.notes.end()
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
         stored.has_written_by_call = has_written
         self.tracker.end_handler()
@@ -98,7 +100,7 @@ cdef class WriteHandler:
             self.check_expiries()
         if stored.expiring_fields is not None:
             stored.check_assigned_fields(self.data)
-        if self.tracker.notes.replaced_lists is not None:
+        if self.tracker.old_notes.replaced_lists is not None:
             self.check_replaced_lists()
         # Remove the keys that got a deadline in the past, and the deadlines of missing keys.
         if self.tracker.notes.unsettled_deadlines is not None:
@@ -114,7 +116,7 @@ cdef class WriteHandler:
                 # An undo verifies its result against the digests from the time of the fetch. For
                 # keys that were written afterwards, those are in `first_digests`.
                 stored.touched_keys = touched
-                stored.first_digests = self.tracker.notes.first_digests
+                stored.first_digests = self.tracker.old_notes.first_digests
                 stored.end(self.data, result, error)
         except TypeError as unstorable:
             refusal = unstorable
@@ -144,7 +146,7 @@ cdef class WriteHandler:
 
         This also drops those old lists, whose elements would otherwise look shared.
         """
-        for key, (held, elements) in self.tracker.notes.take_replaced_lists().items():
+        for key, (held, elements) in self.tracker.old_notes.take_replaced_lists().items():
             if PyDict_GetItemWithError(self.data, key) != <PyObject*> held:
                 self.checker.warn_if_changed(held, elements)
         return 0
@@ -156,3 +158,37 @@ cdef class WriteHandler:
                 self.checker.warn_of_dropped_expiry()
                 break
         return 0
+
+
+cdef int assign_for_old_handler(Keyspace data, object key, object value, Assignment how) except -1:
+    """The rest of `Keyspace.assign`."""
+    cdef KeyTracker tracker = data.tracker
+    # A shortcut for a simple value that needs no check, when only the outcome must know.
+    if is_stored_as_is(value) and is_latin1(<PyObject*> key) and tracker.is_unobserved():
+        if how == BY_SUBSCRIPT:
+            data.drop_expiry(key)
+        data.put(key, value)
+        return tracker.old_notes.note_assignment(key)
+
+    # This validates the value, and returns what to store, such as an enum's plain value.
+    value = tracker.stored.put(data, key, value)
+    if how != BY_COMMAND:
+        tracker.hold(value)
+
+    # As with SET, a handler's assignment removes the key's deadline. But storing a container
+    # back, as in `data[key] += [1]`, is a change in place like RPUSH, and keeps it.
+    same = data.same_at(key, value)
+    # A scalar always counts as a new value. `is_scalar` is false for a bool, so at older levels
+    # True over True passes for a container that is stored back, and keeps the deadline.
+    if how == BY_SUBSCRIPT and (
+        same is _nothing or is_scalar(<PyObject*> same)
+        or (type(same) is bool and tracker.stored.checker.replaces_booleans())
+    ):
+        data.drop_expiry(key)
+
+    data.place(key, value)
+    tracker.note_write(key, same)
+    # A new value is digested in full, but not a container that was only put back or moved.
+    if is_scalar(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken):
+        tracker.note_assignment(key)
+    return 0

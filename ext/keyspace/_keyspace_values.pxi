@@ -1,4 +1,4 @@
-# Which values can be stored, and how to copy them. Included by _keyspace.pyx.
+# The kinds of values, and which of them can be stored. Included by _keyspace.pyx.
 #
 # A value is *storable* if it survives a snapshot unchanged. Any other would leave a node with
 # different data after a restart. So types are compared exactly: an instance of a subclass would
@@ -8,18 +8,18 @@
 # from certain levels on. So `category` calls them UNSTORABLE, and callers that accept them test for
 # them next.
 
+from enum import Enum
+
 cdef extern from "Python.h":
     PyTypeObject PyUnicode_Type, PyLong_Type, PyFloat_Type, PyBytes_Type
     PyTypeObject PyDict_Type, PyList_Type, PyTuple_Type
     PyTypeObject* kind_of "Py_TYPE"(PyObject* value)
-    int Py_EnterRecursiveCall(const char* where) except * # any value but 0 is an error
-    void Py_LeaveRecursiveCall()
+    void* PyType_GetSlot(PyTypeObject* kind, int slot)
 
 cdef extern from "escaped_utf8.h":
     bytes escaped_encode(object text)
     bint round_trips "escaped_survives"(object text)
 
-include "collector.pxi"
 include "reference_counts.pxi"
 
 cdef enum:  # the results of `category`
@@ -27,7 +27,60 @@ cdef enum:  # the results of `category`
     SCALAR  # storable and immutable
     CONTAINER  # a container, storable if its contents are
 
+cdef enum:
+    NESTED_MAX = 100  # the depth of nesting that `_store.codes` can write
+
+# A *form* says how one of our own value types (`_store.types`) holds its elements. The store
+# passes each type to `register`. Digests use forms as type tags, so their numbers must not change.
+cdef enum:
+    NO_FORM = 0
+    FORM_DEQUE = 32  # a list, which is a deque
+    FORM_ITEMS = 33  # the list `items` has a set's members, or a stream's summary
+    FORM_SCORES = 34  # a sorted set; `scores` maps members to floats, and `entries` sorts them
+    FORM_TREE = 35  # a subclass of dict: a tree, or a hash with `field_deadlines`
+    FORM_BLOCKS = 36  # a long list, with packed blocks in its middle; it is digested like a deque
+    FORM_DICT = 37  # a plain hash, which only packing has a form for
+
+# The forms under the names that Python code passes to `register`.
+RUN = FORM_DEQUE
+ITEMS = FORM_ITEMS
+SCORES = FORM_SCORES
+TREE = FORM_TREE
+BLOCKS = FORM_BLOCKS
+
+cdef dict _forms = {}
+cdef object _deque_iter = deque.__iter__
 cdef object _dict_reversed = dict.__reversed__
+
+
+def register(kind, int form, /):
+    """Let values of exactly this type be digested and packed in the given form."""
+    _forms[kind] = form
+
+
+cdef inline int form_of(object value) except -1:
+    """The form in which a value's type is registered, or NO_FORM."""
+    if type(value) is dict or type(value) is list:
+        return NO_FORM
+    return _forms.get(type(value), NO_FORM)
+
+
+cdef inline bint is_raw(PyObject* value) noexcept:
+    return kind_of(value) == <PyTypeObject*> RawText
+
+
+cdef inline bint is_scalar(PyObject* value) noexcept:
+    """Whether a value is an immutable scalar. A bool does not count; old digests depend on that."""
+    cdef PyTypeObject* kind = kind_of(value)
+    return (
+        kind == &PyUnicode_Type or kind == &PyLong_Type or kind == &PyFloat_Type
+        or kind == &PyBytes_Type or value == <PyObject*> None or is_raw(value)
+    )
+
+
+cdef inline bint is_latin1(PyObject* value) noexcept:
+    """Whether a value is a str of one-byte characters, which is always a valid key or value."""
+    return kind_of(value) == &PyUnicode_Type and PyUnicode_KIND(<object> value) == 1
 
 
 cdef int category(object value) except -1:
@@ -85,18 +138,47 @@ cdef bint is_tagged_key(object key, int depth=0) except -1:
     return is_key(key) or (is_tagged_scalar(key) and key == key)
 
 
-cdef inline bint is_short_list(object value) except -1:
-    """Whether it is a list in any form, and short enough to be copied for each command."""
-    return (type(value) is list or isinstance(value, deque)) and len(value) <= sizes.plain_list_max
+cdef object scalar_of(object member):
+    return str.__str__(member) if PyUnicode_Check(member) else int.__int__(member)
+
+
+cdef bint is_enum(object value) except -1:
+    """Whether it is a member of an enum that equals its value, and that value can be stored."""
+    if is_scalar(<PyObject*> value) or not (PyUnicode_Check(value) or PyLong_Check(value)):
+        return False
+    if not isinstance(value, Enum):
+        return False
+    scalar = scalar_of(value)
+    return scalar == value._value_ and category(scalar) == SCALAR
+
+
+@cython.binding(True)  # otherwise Python reports a different signature
+def enum_value(value, /):
+    """The stored value of a member of a str or int enum, or None for anything else."""
+    return scalar_of(value) if is_enum(value) else None
+
+
+cdef object plain_key(object key):
+    """A dict's key with values in place of members. It is the same object if it has none."""
+    if type(key) is not tuple:
+        return scalar_of(key) if is_enum(key) else key
+    cdef bint has_changed = False
+    cdef list parts = []
+    for part in <tuple> key:
+        plain_part = plain_key(part)
+        parts.append(plain_part)
+        has_changed |= plain_part is not part
+    return tuple(parts) if has_changed else key
+
+
+cdef inline bint has_field_ttls(object value) except -1:
+    """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
+    return type(value) is not dict and PyDict_Check(value) and hasattr(value, "field_deadlines")
 
 
 cdef list list_of(object items):
     """Like `list(items)`, but quicker for one of our deques."""
     return list(_deque_iter(items) if form_of(items) == FORM_DEQUE else items)
-
-
-def _list_of(items):
-    return list_of(items)
 
 
 cdef object contents_of(object value):
@@ -110,27 +192,6 @@ cdef object contents_of(object value):
     if form == FORM_SCORES:
         return value.scores
     return value.items if form == FORM_ITEMS else value
-
-
-cdef inline bint is_scalar(PyObject* value) noexcept:
-    """Whether a value is an immutable scalar. A bool does not count; old digests depend on that."""
-    cdef PyTypeObject* kind = kind_of(value)
-    return (
-        kind == &PyUnicode_Type or kind == &PyLong_Type or kind == &PyFloat_Type
-        or kind == &PyBytes_Type or value == <PyObject*> None or is_raw(value)
-    )
-
-
-cdef inline bint is_latin1(PyObject* value) noexcept:
-    """Whether a value is a str of one-byte characters, which is always a valid key or value."""
-    return kind_of(value) == &PyUnicode_Type and PyUnicode_KIND(<object> value) == 1
-
-
-cdef bint is_number(str word) except -1:
-    """Whether a word such as "42" may stand for an int key of a dict."""
-    cdef Py_ssize_t size = PyUnicode_GET_LENGTH(word)
-    # Up to 19 digits always fit into 64 bits.
-    return 0 < size < 20 and u"0" <= word[0] <= u"9" and word.isdecimal()
 
 
 cdef bint has_container(object held) except -1:
@@ -152,50 +213,3 @@ cdef bint has_container(object held) except -1:
 cdef object subscripts_of(object held):
     """The keys or indexes of a dict, list or tuple."""
     return list(held) if PyDict_Check(held) else range(len(held))
-
-
-cdef object copy_of(object value, Py_ssize_t* left, object other):
-    """Deep-copy a value until the budget `left` runs out. Raw texts are decoded.
-
-    `left` counts elements. Parts beyond it are not copied, and stay shared with the original.
-    `other(value)` copies anything that is not a plain container or scalar.
-    """
-    cdef PyTypeObject* kind = Py_TYPE(value)
-    cdef PyObject* key
-    cdef PyObject* item
-    cdef Py_ssize_t at = 0
-    if type(value) is RawText:
-        return str(value)
-    if is_scalar(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
-        return value
-    if handling_journal is not NULL and type(value) in _plain_kinds and tracking_log(value):
-        return call_plain(value, copied, (other,))
-    if left[0] < PY_SSIZE_T_MAX:  # the maximum means that there is no budget
-        left[0] -= len(value) if category(value) == CONTAINER else 1
-        if left[0] < 0:
-            return value
-
-    Py_EnterRecursiveCall(b" while a value is copied")
-    try:
-        if kind == &PyDict_Type:
-            copy = PyDict_Copy(value)
-            while PyDict_Next(copy, &at, &key, &item):
-                if is_raw(item) or not is_scalar(item):
-                    PyDict_SetItem(copy, <object> key, copy_of(<object> item, left, other))
-            return copy
-        if kind != &PyList_Type and kind != &PyTuple_Type:
-            return copy_of(value._plain(), left, other) if is_program_copy(value) else other(value)
-        copy = list(value)
-        for at in range(len(copy)):
-            item = <PyObject*> PyList_GET_ITEM(copy, at)
-            if is_raw(item) or not is_scalar(item):
-                copy[at] = copy_of(<object> item, left, other)
-        return copy if kind == &PyList_Type else tuple(copy)
-    finally:
-        Py_LeaveRecursiveCall()
-
-
-def copied(value, other, /):
-    """Deep-copy a value. `other(value)` copies anything but plain containers and scalars."""
-    cdef Py_ssize_t left = PY_SSIZE_T_MAX
-    return copy_of(value, &left, other)

@@ -62,9 +62,9 @@ cdef class JournaledHandler:
         # tracker asks the store to remove each of those just before the handler uses it.
         if tracker.is_behind:
             self.store.prepare_for_handler()
-            tracker.notes.begin(False, self.store)
+            tracker.notes.begin(self.store)
         else:
-            tracker.notes.begin(False, None)
+            tracker.notes.begin(None)
         tracker.stored.checker = self.checker
         tracker.journal.join(self.data)
         tracker.name_handler(self.name)
@@ -124,7 +124,7 @@ cdef int assign_for_handler(Keyspace data, object key, object value, Assignment 
     if is_stored_as_is(value) and is_latin1(<PyObject*> key):
         pass
     elif not (is_top_key(key) and (category(value) == CONTAINER or type(value) in _plain_kinds)):
-        value = tracker.stored.put(data, key, value)  # it raises, or makes a scalar storable
+        value = tracker.stored.as_scalar(key, value, category(value))
     elif found == <PyObject*> value and not is_plain(value):
         same = value
     elif how != BY_COMMAND:

@@ -334,4 +334,4 @@ cdef u64 score_digest(object score) except? 0:
     """A score such as a Decimal would come back from a snapshot as a float."""
     if type(score) is not float and category(score) != SCALAR and not is_enum(score):
         raise _Unstorable
-    return digest_bits(score)
+    return float_bits(score)

@@ -123,7 +123,7 @@ cdef class DigestedCommand:
     cdef readonly str name
     cdef readonly object failure
     cdef readonly object stats
-    cdef readonly bint is_built_in
+    cdef readonly object spec
     cdef readonly bint write
     cdef object run
     cdef ChangeDigest digest
@@ -134,7 +134,7 @@ cdef class DigestedCommand:
         self.name = command.name
         self.failure = command.failure
         self.stats = command.stats
-        self.is_built_in = command.is_built_in
+        self.spec = command.spec
         self.write = True
         self.run = command.function
         self.digest = tracker.digest

@@ -12,6 +12,9 @@
 # holds the data lock. The state holds only for the thread that has entered it, since others may
 # read the data while a handler releases the GIL.
 
+cdef enum:
+    SHOWN_MAX = 128  # characters of a key in an error
+
 cdef enum Runner:
     BUILT_IN_CODE  # our own commands, or no command
     WRITE_HANDLER  # a program's; every node runs it
@@ -23,7 +26,7 @@ cdef enum Runner:
 
 cdef struct Rules:
     bint may_change  # set or remove a key or a deadline
-    bint is_in_write_handler  # what it leaves in the data is checked; see _keyspace_writing.pxi
+    bint is_in_write_handler  # what it leaves in the data is checked
     bint is_read
     Runner in_read  # the state when it runs a read,
     Runner in_write  # a write handler,
@@ -84,12 +87,15 @@ cdef class KeyTracker:
     # The parts, each of which has a file of its own.
     cdef readonly KeyGuard guard  # keeps a handler to its slot and its user's keys
     cdef readonly Journal journal  # all stores of a node share one
-    cdef readonly StoredContainers stored  # checks the values of a write handler
-    cdef WriteNotes notes  # the keys that it has touched
+    cdef WriteNotes notes  # what a write handler has done to deadlines
     cdef ReadCopies read_copies
     cdef MachineCopies machine_copies
     cdef readonly ChangeDigest digest  # for comparing nodes
     cdef readonly KeyListeners listeners  # blocked clients, watches and caches
+
+    # These two do the journal's job below level 12. Later, `stored` is only a `ValueCheck`.
+    cdef readonly StoredContainers stored
+    cdef OldNotes old_notes
 
     # The store sets these.
     cdef public bint is_behind  # more keys have expired than the last entry removed
@@ -104,6 +110,7 @@ cdef class KeyTracker:
         self.held_lists = {}
         self.guard = KeyGuard()
         self.stored = StoredContainers()
+        self.old_notes = OldNotes()
         self.notes = WriteNotes()
         self.read_copies = ReadCopies()
         self.machine_copies = MachineCopies()
@@ -398,7 +405,7 @@ cdef class KeyTracker:
         """A key is set or removed. `same` is its old value, if that is set again."""
         self.listeners.note_write(key, same)
         if self.rules().is_in_write_handler:
-            self.notes.note_change(key)
+            self.old_notes.note_change(key)
             if self.written is not None:
                 self.written.setdefault(key, _unassigned)
         if self.digest.is_on:
@@ -408,7 +415,7 @@ cdef class KeyTracker:
     cdef inline int note_assignment(self, object key) except -1:
         """Follows `note_write` if the key has got a new value or deadline."""
         if self.rules().is_in_write_handler:
-            self.notes.note_assignment(key)
+            self.old_notes.note_assignment(key)
         return 0
 
     cdef int note_fetch(self, object key, object value, bint is_digested=True) except -1:
@@ -425,7 +432,7 @@ cdef class KeyTracker:
             return 0
         if self.rules().is_in_write_handler and not self.journal.has_handler:
             self.stored.fetch(key, value)
-            self.notes.note_fetch(key, value, self.stored)
+            self.old_notes.note_fetch(key, value, self.stored)
         self.listeners.note_fetch(key, value)
         if self.digest.is_on and is_digested:
             self.digest.note_fetch(key, value)
@@ -460,7 +467,7 @@ cdef class KeyTracker:
         self.listeners.note_clear(keys)
         self.digest.note_clear()
         if self.rules().is_in_write_handler:
-            self.notes.note_clear()
+            self.old_notes.note_clear()
             self.journal.word = mixed(self.journal.word, IS_NONE)
         return 0
 

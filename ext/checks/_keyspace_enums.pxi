@@ -6,41 +6,6 @@
 # Deep in a large container, a member stays until that container's full check. A node that loads a
 # snapshot meanwhile gets the value. So digests, checks and commands must treat the two alike.
 
-from enum import Enum
-
-
-cdef object scalar_of(object member):
-    return str.__str__(member) if PyUnicode_Check(member) else int.__int__(member)
-
-
-cdef bint is_enum(object value) except -1:
-    """Whether it is a member of an enum that equals its value, and that value can be stored."""
-    if is_scalar(<PyObject*> value) or not (PyUnicode_Check(value) or PyLong_Check(value)):
-        return False
-    if not isinstance(value, Enum):
-        return False
-    scalar = scalar_of(value)
-    return scalar == value._value_ and category(scalar) == SCALAR
-
-
-@cython.binding(True)  # otherwise Python reports a different signature
-def enum_value(value, /):
-    """The stored value of a member of a str or int enum, or None for anything else."""
-    return scalar_of(value) if is_enum(value) else None
-
-
-cdef object plain_key(object key):
-    """A dict's key with values in place of members. It is the same object if it has none."""
-    if type(key) is not tuple:
-        return scalar_of(key) if is_enum(key) else key
-    cdef bint has_changed = False
-    cdef list parts = []
-    for part in <tuple> key:
-        plain_part = plain_key(part)
-        parts.append(plain_part)
-        has_changed |= plain_part is not part
-    return tuple(parts) if has_changed else key
-
 
 cdef int replace_enum_keys(object entries, object names) except -1:
     """Replace the members among `names`, which are keys of a dict, and keep its order."""
@@ -63,7 +28,7 @@ cdef int replace_enum_keys(object entries, object names) except -1:
     return 0
 
 
-cdef object without_enums(object value, StoredContainers stored):
+cdef object without_enums(object value, ValueCheck stored):
     """Replace the members in a container, in place unless it is a tuple, and return it.
 
     This visits what `stored.can_store` has visited, or everything if `stored` is None. Those parts
@@ -99,7 +64,7 @@ cdef object without_enums(object value, StoredContainers stored):
     return tuple(target) if type(value) is tuple else value
 
 
-cdef int replace_enums(Keyspace data, object key, StoredContainers stored) except -1:
+cdef int replace_enums(Keyspace data, object key, ValueCheck stored) except -1:
     """Apply `without_enums` to a key. That is no change for digests and watches."""
     value = data.live(key)
     plain = without_enums(value, stored)

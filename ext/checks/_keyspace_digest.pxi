@@ -24,8 +24,6 @@
 # We call no method of the program's classes: built-in containers and their subclasses are walked
 # through the C API, and an unknown object counts by the name of its type.
 
-from cpython.pyport cimport PY_SSIZE_T_MAX
-
 cdef extern from *:
     """
     typedef unsigned long long digest_u64;
@@ -51,22 +49,11 @@ cdef extern from *:
         }
         return state;
     }
-
-    static inline digest_u64 digest_bits(double value)
-    {
-        digest_u64 bits;
-        if (value != value)
-            return 0x7ff8000000000000ULL;  /* one kind of not-a-number */
-        memcpy(&bits, &value, 8);
-        return bits;
-    }
     """
     u64 digest_fold(u64 a, u64 b) nogil
     u64 digest_bytes(const void *data, size_t size, u64 start) nogil
-    u64 digest_bits(double value) nogil
 
 cdef extern from "Python.h":
-    void* PyType_GetSlot(PyTypeObject* kind, int slot)
     const int Py_sq_length, Py_sq_item
 
 ctypedef Py_ssize_t (*GetSize)(object items) except -1
@@ -101,43 +88,12 @@ cdef enum:
     IS_OTHER = 12
     IS_COMMAND = 13
 
-# A *form* says how one of our own value types (`_store.types`) holds its elements. The store
-# passes each type to `register`. Forms serve as type tags too.
-cdef enum:
-    NO_FORM = 0
-    FORM_DEQUE = 32  # a list, which is a deque
-    FORM_ITEMS = 33  # the list `items` has a set's members, or a stream's summary
-    FORM_SCORES = 34  # a sorted set; `scores` maps members to floats, and `entries` sorts them
-    FORM_TREE = 35  # a subclass of dict: a tree, or a hash with `field_deadlines`
-    FORM_BLOCKS = 36  # a long list, with packed blocks in its middle; it is digested like a deque
-
-# The forms under the names that Python code passes to `register`.
-RUN = FORM_DEQUE
-ITEMS = FORM_ITEMS
-SCORES = FORM_SCORES
-TREE = FORM_TREE
-BLOCKS = FORM_BLOCKS
-
-cdef dict _forms = {}
-cdef object _deque_iter = deque.__iter__
 # A long list is a subclass of deque, and the deque itself holds only its tail. These C functions of
 # `deque` bypass the subclass's methods, and so see just that tail.
 cdef GetSize _deque_size = <GetSize> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_length)
 cdef GetItem _deque_get = <GetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_item)
 cdef object _set_iter = set.__iter__
 cdef object _frozenset_iter = frozenset.__iter__
-
-
-def register(kind, int form, /):
-    """Let values of exactly this type be digested in the given form."""
-    _forms[kind] = form
-
-
-cdef inline int form_of(object value) except -1:
-    """The form in which a value's type is registered, or NO_FORM."""
-    if type(value) is dict or type(value) is list:
-        return NO_FORM
-    return _forms.get(type(value), NO_FORM)
 
 
 cdef inline u64 mixed(u64 a, u64 b) noexcept:
@@ -281,10 +237,10 @@ cdef u64 digest_sorted_set(object value, int depth) except? 0:
     cdef u64 total = 0
     if depth < DIGEST_DEPTH and size <= limit_at(depth):
         for member, score in scores.items():
-            total += mixed(digest_value(member, depth + 1), digest_bits(score))
+            total += mixed(digest_value(member, depth + 1), float_bits(score))
     elif depth < DIGEST_DEPTH:
         for score, member in (value.entries[0], value.entries[size - 1]):
-            total = mixed(total, mixed(digest_value(member, depth + 1), digest_bits(score)))
+            total = mixed(total, mixed(digest_value(member, depth + 1), float_bits(score)))
     return mixed(mixed(FORM_SCORES, <u64>size), total)
 
 
@@ -306,7 +262,7 @@ cdef u64 digest_value(object value, int depth) except? 0:
     if PyLong_Check(value):
         return digest_int(value)
     if PyFloat_Check(value):
-        return mixed(IS_FLOAT, digest_bits(PyFloat_AS_DOUBLE(value)))
+        return mixed(IS_FLOAT, float_bits(PyFloat_AS_DOUBLE(value)))
     if PyBytes_Check(value):
         return digest_span(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, depth)
     if type(value) is RawText:
@@ -369,3 +325,62 @@ def digest(value, /):
 def mix(u64 a, u64 b, /):
     """Fold two words of 64 bits into one; the order matters."""
     return mixed(a, b)
+
+
+cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
+    """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form.
+
+    That needs no unpacking. Without it, a str counts as it lies in memory, as old digests require.
+    `level` is the depth of nesting; if it is negative, no part of a long value is skipped.
+    """
+    cdef StringView view
+    kind = type_of(<PyObject*> value)
+    if kind is bytes or (as_bytes and (kind is str or kind is RawText) and not is_ascii(value)):
+        try:
+            view = StringView(value)
+        except UnicodeEncodeError:  # a lone surrogate; such a str is never packed
+            return safe_digest(value, level)
+        # The tag is that of a one-byte str, so ASCII has the same digest whether packed or not.
+        return digest_span(
+            view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1, level
+        )
+    return safe_digest(unpack(value) if is_packed(<PyObject*> value) else value, level)
+
+
+cdef u64 raw_digest(RawText text, int level) except? 0:
+    """The digest of a raw text's str.
+
+    `level` is the depth of nesting. If it is negative, the whole text counts. Otherwise a long text
+    counts only by its length and END_BYTES at each end, and the result is cached.
+    """
+    if level < 0:
+        return digest_value(str(text), level)
+    if not text.digest:
+        text.measure()  # sets the `length` and the `width` per character that its str would have
+        if text.length * text.width <= WHOLE_BYTES_MAX:
+            text.digest = digest_value(str(text), level)
+        else:
+            text.digest = digest_of_ends(text)
+    return text.digest
+
+
+cdef u64 digest_of_ends(RawText text) except? 0:
+    """The digest that a long raw text would have as a str, for which only its ends are decoded."""
+    cdef Py_ssize_t count = END_BYTES // text.width
+    cdef Py_ssize_t size = count
+    cdef str head = "", tail = ""
+
+    # A cut through a character leaves up to three wrong ones there.
+    # A character may take several bytes, so decode a quarter more until we have enough.
+    while min(len(head), len(tail)) < count + 3:
+        size = min(size + size // 4, text.size)
+        head = word_text(text.data, size)
+        tail = word_text(text.data + text.size - size, size)
+
+    # A str is digested as it lies in memory, where its widest character sets the size of all. That
+    # one may be in the middle, so we append one as wide, beyond the bytes that are digested.
+    widest = "\xff" if text.width == 1 else "\uffff" if text.width == 2 else "\U0010ffff"
+    ends = "".join([head[:count], tail[len(tail) - count:], widest])
+    # Start from the same type tag and size as `digest_value` does for a str.
+    cdef u64 state = mixed(IS_TEXT * 8 + text.width, <u64> (text.length * text.width))
+    return digest_bytes(PyUnicode_DATA(ends), 2 * END_BYTES, state)

@@ -23,53 +23,14 @@
 # the backup has them all. Beyond that, it sees only the `chosen` ones.
 
 cdef enum:
-    NESTED_MAX = 100  # the depth of nesting that `_store.codes` can write
-    # Repeating `x = [x, x]` 50 times makes 50 lists, whose copy would have 2**50. So a value is
-    # refused once we have come back to its shared containers this often.
-    REVISITS_MAX = 1 << 17
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
 
 
 cdef object _created = object()  # in `placed`: the container is new, and so is its key
 
 
-cdef inline bint has_field_ttls(object value) except -1:
-    """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
-    return type(value) is not dict and PyDict_Check(value) and hasattr(value, "field_deadlines")
-
-
-cdef inline bint is_large_deque(object value) except -1:
-    """Whether it is one of our lists, and too long to be copied for each command."""
-    cdef int form = form_of(value)
-    return (form == FORM_DEQUE or form == FORM_BLOCKS) and len(value) > sizes.saved_entries_max
-
-
-cdef bint has_tagged_scores(object value) except -1:
-    """Whether it is a sorted set with a score like a Decimal, which would come back as a float."""
-    if form_of(value) == FORM_SCORES:
-        for score in value.scores.values():
-            if is_tagged_scalar(score):
-                return True
-    return False
-
-
-cdef inline list appended(list keys, object key):
-    """Append to a list that is None while it is empty, as it is after most commands."""
-    if keys is None:
-        return [key]
-    keys.append(key)
-    return keys
-
-
-cdef inline bint is_stored_as_is(object value) except -1:
-    """Whether a value is valid, immutable and never packed."""
-    return is_latin1(<PyObject*> value) or (
-        never_packs(<PyObject*> value) and category(value) == SCALAR
-    )
-
-
 @cython.final
-cdef class StoredContainers:
+cdef class StoredContainers(ValueCheck):
     """Checks the containers that one run of a write handler has stored or fetched.
 
     The keyspace calls `put`, `fetch` and `take` while the handler runs, and `WriteHandler` calls
@@ -81,29 +42,19 @@ cdef class StoredContainers:
     cdef dict lengths  # key -> the old length of that container
     cdef dict expiring_fields  # key -> some old entries of a fetched hash whose fields expire
     cdef object taken  # the last container that was popped
-    cdef readonly object words  # of the running command
-    cdef object checker  # the handler's `OldChecker`, or None if we only test a value
     cdef object handler  # the handler's name
-    cdef Py_ssize_t revisits  # visits that count against REVISITS_MAX
-    cdef set shared_ids  # of the shared containers visited so far, or None
-    cdef bint is_shared  # a container appears to be shared
-    cdef bint is_partial  # a container is too large for `can_store` or a digest to see all of it
-    cdef bint takes_enums  # whether members of enums are allowed, if there is no checker
-    cdef bint has_enums  # `can_store` has accepted a member of an enum
     cdef dict with_enums  # key with members of enums -> whether all of its value was visited
     cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
     cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
-    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_legacy.store.undo`.
+    # `WriteHandler` sets these from the run's `OldNotes` and calls, for `_legacy.store.undo`.
     cdef dict touched_keys  # key -> its digest when fetched, or a bool once it was written
     cdef dict first_digests  # the digests that False has replaced there
     cdef bint has_written_by_call  # whether the handler has run a write with `node.call`
 
     # The store sets these by its level; see `_store.rules`.
-    cdef public bint surveys  # SEPARATE_PARTS: check 2 above is made
     cdef public bint keeps_values  # KEPT_VALUES: unstorable values are never just deleted
-    cdef public bint takes_scalars  # TAGGED_SCALARS: tagged scalars are storable
     cdef public bint tracks_holds  # HELD_CONTAINERS: checks follow values that commands move
 
     cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
@@ -118,12 +69,9 @@ cdef class StoredContainers:
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
         cdef PyObject* old
-        if not PyUnicode_Check(key) and is_top_key(key) and not data.tracker.journal.has_handler:
+        if not PyUnicode_Check(key) and is_top_key(key):
             self.checker.warn_of_key_type(key)
         cdef int kind = SCALAR if is_latin1(<PyObject*> value) else category(value)
-        if kind == SCALAR and (is_latin1(<PyObject*> key) or is_top_key(key)):
-            return value
-
         if kind == CONTAINER and is_top_key(key):
             old = PyDict_GetItemWithError(data, key)
             if old == <PyObject*> value:
@@ -142,15 +90,7 @@ cdef class StoredContainers:
                 if self.faulty and is_new:
                     self.faulty.discard(key)
                 return value
-
-        # String commands work on a key's bytes, so a str that has none fits only into a container.
-        is_text = type(value) is str
-        if kind == UNSTORABLE and is_top_key(key) and not is_text and self.allows_scalar(value):
-            return value
-        if kind == UNSTORABLE and is_top_key(key) and is_enum(value) and self.accept_enum():
-            return scalar_of(value)
-        # The slow path raises the error, unless the value is a str that it can make storable.
-        return self.checker.settle(key, value)
+        return self.as_scalar(key, value, kind)
 
     cdef object without_field_ttls(self, object key, object fields):
         """Return a hash without its fields' deadlines, for a handler that assigns it to a key.
@@ -164,25 +104,6 @@ cdef class StoredContainers:
             fields.persist(fields)  # removes the deadlines of all its fields
             return fields
         return dict(fields)
-
-    cdef inline bint allows_scalar(self, object value) except -1:
-        return self.takes_scalars and is_tagged_scalar(value)
-
-    cdef bint accept_enum(self) except -1:
-        """Note a member of an enum, and return whether it may be stored as its value."""
-        self.has_enums = self.takes_enums if self.checker is None else self.checker.takes_enums()
-        return self.has_enums
-
-    cdef inline int category_of(self, object value) except -1:
-        cdef int kind = category(value)
-        if kind == UNSTORABLE and self.allows_scalar(value):
-            return SCALAR
-        return SCALAR if kind == UNSTORABLE and is_enum(value) and self.accept_enum() else kind
-
-    cdef inline bint allows_key(self, object key) except -1:
-        if self.takes_scalars:
-            return is_tagged_key(key) or (is_tagged_key(plain_key(key)) and self.accept_enum())
-        return is_key(key) or (is_key(plain_key(key)) and self.accept_enum())
 
     cdef int take(self, object key, object value) except -1:
         """Record a popped value, which may be stored again under another key."""
@@ -273,132 +194,6 @@ cdef class StoredContainers:
             for name in self.chosen(held):
                 copy[name] = copy_of(held[name], &left, other)
         return copy if is_small else (copy,)
-
-    cpdef object chosen(self, object held):
-        """The keys or indexes of the entries that the handler has most likely changed.
-
-        Those are all of a small container, both ends of a list, and a dict's newest entry together
-        with those that the command's words name.
-        """
-        cdef Py_ssize_t size = len(held)
-        if size <= sizes.visited_entries_max:
-            return subscripts_of(held)
-        if not PyDict_Check(held):
-            return (0, 1, size - 2, size - 1)
-        cdef list names = self.named(held)
-        names.insert(0, next(_dict_reversed(held)))
-        return names
-
-    cpdef list named(self, object held):
-        """The keys of a dict that the words name."""
-        cdef list names = []
-        for word in self.words:
-            if not is_scalar(<PyObject*> word):
-                continue
-            if PyDict_GetItemWithError(held, word) != NULL:
-                names.append(word)
-            elif type(word) is str and is_number(word) and int(word) in held:
-                names.append(int(word))
-        return names
-
-    cdef bint can_store(self, object value, int depth, bint whole) except -1:
-        """Whether a container can be stored, judging by all entries if `whole`, or else by some.
-
-        On the way, this sets `is_shared`, `is_partial` and `has_enums`.
-        """
-        cdef bint sees_ends = not whole and is_large_deque(value)
-        cdef object held = ends_of(value, 2) if sees_ends else contents_of(value)  # see `chosen`
-        # The references to an unshared entry: the container's, `one`, and `held` if that is a copy.
-        cdef Py_ssize_t holders = 2 + (held is not value)
-        cdef Py_ssize_t size = len(value) if sees_ends else len(held)
-        cdef bint is_large = not whole and size > sizes.saved_entries_max
-        cdef int kind
-        # A long list keeps elements in packed blocks, and the code below needs a real list.
-        if held is value and not is_large and form_of(value) == FORM_BLOCKS:
-            held = list(value)
-
-        if depth >= NESTED_MAX or self.revisits > REVISITS_MAX:
-            return False
-        # The last two tests are the depth and the size beyond which a digest skips entries.
-        if size > sizes.saved_entries_max or depth >= DIGEST_DEPTH or size > limit_at(depth):
-            self.is_partial = True
-        if held is not value and not is_large and has_tagged_scores(value):
-            return False
-
-        # Check the types of all direct entries. If none is a container, that settles it.
-        if not is_large:
-            kind = self.worst_category(held)
-            if kind != CONTAINER:
-                return kind == SCALAR
-
-        if size > sizes.visited_entries_max:
-            self.is_partial = True
-        for name in subscripts_of(held) if whole else self.chosen(held):
-            one = held[name]
-            kind = self.category_of(one)
-            if kind == UNSTORABLE or (
-                is_large and PyDict_Check(held) and not self.allows_key(name)
-            ):
-                return False
-            if kind == SCALAR:
-                continue
-            if refs_of(<PyObject*> one) > holders or has_field_ttls(one):
-                self.note_shared(one)
-            elif self.checker is not None:
-                # Stored values have no cycles, so the garbage collector need not walk them.
-                hide_from_collector(one)
-            if not self.can_store(one, depth + 1, whole):
-                return False
-        return True
-
-    cdef int note_shared(self, object container) except -1:
-        """Note a container that something else refers to, such as the key's old value."""
-        cdef bint needs_copy = type(container) is not tuple or has_container(container)
-        self.is_shared |= needs_copy
-        # Older levels count every shared container against the limit, even on its first visit.
-        if not self.surveys or (needs_copy and self.is_revisited(container)):
-            self.revisits += 1
-        return 0
-
-    cdef bint is_revisited(self, object container) except -1:
-        address = <size_t> <void*> container
-        if self.shared_ids is None:
-            self.shared_ids = set()
-        if address in self.shared_ids:
-            return True
-        self.shared_ids.add(address)
-        return False
-
-    cdef inline void reset_revisits(self) noexcept:
-        self.revisits = 0
-        self.shared_ids = None
-
-    cdef int worst_category(self, object held) except -1:
-        """UNSTORABLE if any element is, else CONTAINER if any is one, else SCALAR."""
-        cdef PyObject* key
-        cdef PyObject* item
-        cdef Py_ssize_t at = 0
-        cdef int found = SCALAR, kind
-        if PyDict_Check(held):
-            while PyDict_Next(held, &at, &key, &item):
-                if is_latin1(key) and is_latin1(item):
-                    continue
-                name, one = <object> key, <object> item  # hold them: checking may run any code
-                kind = self.category_of(one)
-                if kind == UNSTORABLE or not self.allows_key(name):
-                    return UNSTORABLE
-                found = max(found, kind)
-            return found
-        while at < PySequence_Fast_GET_SIZE(held):
-            item = <PyObject*> PySequence_Fast_GET_ITEM(held, at)
-            at += 1
-            if is_latin1(item):
-                continue
-            kind = self.category_of(<object> item)
-            if kind == UNSTORABLE:
-                return UNSTORABLE
-            found = max(found, kind)
-        return found
 
     cdef int end(self, Keyspace data, object result, object error) except -1:
         """Check the stored and fetched containers after the handler has returned or raised.
@@ -590,7 +385,7 @@ cdef class StoredContainers:
 
     cpdef bint digests_all_of(self, object container) except -1:
         """Whether a container is small enough for its digest to show every change."""
-        cdef StoredContainers probe = StoredContainers()
+        cdef ValueCheck probe = ValueCheck()
         probe.words = self.words
         probe.takes_enums = probe.takes_scalars = probe.surveys = True
         return probe.can_store(container, 0, False) and not probe.is_partial
@@ -670,29 +465,3 @@ cdef class StoredContainers:
             key, is_whole = self.with_enums.popitem()
             replace_enums(data, key, None if is_whole else self)
         return 0
-
-
-cpdef bint storable(value) except -1:
-    """Whether a value can be stored, with all that it holds."""
-    cdef int kind = category(value)
-    return kind == SCALAR or (kind == CONTAINER and StoredContainers().can_store(value, 0, True))
-
-
-@cython.binding(True)  # otherwise Python reports a different signature
-def storable_with_enums(value, /, bint surveys=True):
-    """Like `storable`, but for a handler: it allows tagged scalars, and members of enums.
-
-    A log entry must pass the `surveys` of its store, which depends on the level.
-    """
-    cdef int kind = category(value)
-    if kind != CONTAINER:
-        return kind == SCALAR or is_enum(value) or is_tagged_scalar(value)
-    cdef StoredContainers stored = StoredContainers()
-    stored.takes_enums = stored.takes_scalars = True
-    stored.surveys = surveys
-    return stored.can_store(value, 0, True)
-
-
-def storable_key(key, is_inner=True, /):
-    """Whether `key` is valid in a stored dict or, unless `is_inner`, as a top-level key."""
-    return is_key(key) if is_inner else is_top_key(key)
