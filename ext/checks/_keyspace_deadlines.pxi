@@ -84,6 +84,32 @@ cdef class Deadlines(DeadlineTable):
             self.tracker.note_write(key)
         return True
 
+    def postpone(self, gap_ms, after_ms, /):
+        """Add `gap_ms` to the deadlines that lie after `after_ms`."""
+        cdef long long gap, after
+        cdef size_t number
+        if not self.can_postpone_in_place(gap_ms, after_ms):
+            for key, deadline in self.items():
+                if deadline > after_ms:
+                    self[key] = deadline + gap_ms
+            return
+        # The deadlines keep their order, so the heap stays as it is.
+        self.tracker.check_change(<object> self.arrays.entries[0].key)
+        gap, after = gap_ms, after_ms
+        for number in range(self.arrays.count):
+            if self.arrays.entries[number].deadline > after:
+                self.arrays.entries[number].deadline += gap
+
+    cdef bint can_postpone_in_place(self, gap_ms, after_ms) except -1:
+        """Whether nobody must hear of each key, and all results are times that 64 bits hold."""
+        cdef long long latest = 0
+        cdef size_t number
+        if self.tracker.is_recording() or self.tracker.journal.is_open or self.oversized:
+            return False
+        for number in range(self.arrays.count):
+            latest = max(latest, self.arrays.entries[number].deadline)
+        return 0 <= after_ms < latest and 0 <= gap_ms < LLONG_MAX - latest
+
     def take_all(self, /):
         """Remove all deadlines. Returns them as a table, which the caller may free in steps."""
         cdef Deadlines taken = Deadlines(KeyTracker())

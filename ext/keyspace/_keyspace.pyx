@@ -111,6 +111,7 @@ from cpython.unicode cimport (
     PyUnicode_GET_LENGTH,
     PyUnicode_KIND,
 )
+from libc.limits cimport LLONG_MAX
 from libc.string cimport memcpy, memmove, memset, strlen
 
 from pyraft_fast._native._deadlines cimport DeadlineTable

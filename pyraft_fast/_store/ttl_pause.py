@@ -85,15 +85,4 @@ def do_extend(context: Context, words: Words) -> None:
 
 def _extend(databases: Databases[Store], gap_ms: int, after_ms: int) -> None:
     for store_name in databases.enter(TABLES).data.keys() - {PAUSED}:
-        extend_store(databases.enter(store_name), gap_ms, after_ms)
-
-
-def extend_store(store: Store, gap_ms: int, after_ms: int) -> None:
-    """Move the deadlines of a store that lie after `after_ms`.
-
-    A table sets its deadlines on the log's clock, so there are no negative ones to consider.
-    """
-    deadlines = store.deadlines
-    for key, deadline in deadlines.items():
-        if deadline > after_ms:
-            deadlines[key] = deadline + gap_ms
+        databases.enter(store_name).deadlines.postpone(gap_ms, after_ms)

@@ -293,7 +293,7 @@ class MigrationSteps:
             # register new tables here. From level 10 on, an `extend` precedes their first `load`.
             ttl_pause.register(self._databases, store_name)
             for store in map(self._databases.enter, (store_name, store_name + SPARE)):
-                ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
+                store.deadlines.postpone(gap_ms, self._transaction.store.now_ms)
         return self._entry
 
     def replace(self, encoded_entry: bytes, command_changes: dict[str, Any]) -> CatalogEntry:

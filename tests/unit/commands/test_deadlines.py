@@ -51,6 +51,22 @@ def test_the_table_agrees_with_a_dict(seed):
         assert not table.has_due(*clocks) and len(table) == len(model)
 
 
+@pytest.mark.parametrize("far", [70, 2**63 - 8, 2**63 - 1, 2**70])
+@pytest.mark.parametrize(("gap_ms", "after_ms"), [(7, 0), (7, 20), (0, 20), (-7, 20), (7, -20)])
+def test_postponed_keys_expire_as_if_each_had_been_moved(far, gap_ms, after_ms):
+    rng, table = random.Random(1), Deadlines(KeyTracker())
+    model = {f"k{number}": rng.randint(-50, 50) for number in range(300)} | {"far": far}
+    for key, deadline in model.items():
+        table[key] = deadline
+    table.postpone(gap_ms, after_ms)
+    model = {key: at + gap_ms if at > after_ms else at for key, at in model.items()}
+    assert dict(table.items()) == model
+    for key in due_in_order(model, 100, 100):
+        assert table.first_due(100, 100) == key
+        del table[key]
+    assert not table.has_due(100, 100)
+
+
 def test_a_deadline_that_has_gone_leaves_nothing_behind():
     table, keys = Deadlines(KeyTracker()), [f"key {number}" for number in range(20_000)]
     references = list(map(sys.getrefcount, keys))
