@@ -38,8 +38,9 @@ If you change one here
 ----------------------
 The names of fields are stored, and logs hold fingerprints of the commands' code, down to the names
 of local variables. Only comments, docstrings and layout are free to change. `_legacy.ready` keeps
-the earlier text of changed writes, which calls the private methods here. The first line of a
-command's docstring is its help in COMMAND DOCS.
+the earlier text of changed writes, which calls the private methods here. Those have no
+fingerprints, so they may be rewritten if their results stay the same. The first line of a command's
+docstring is its help in COMMAND DOCS.
 """
 
 # In these modules, `self._work.store.level` is the cluster's level, and each constant in `rules` is

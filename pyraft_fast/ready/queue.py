@@ -46,6 +46,7 @@ from pyraft_fast.ready._checks import check_lease, check_upgraded, is_upgraded
 T = TypeVar("T")
 
 JOBS_MAX: Final = 10_000  # in one call, since all other writes wait for it
+OLDEST_LEASES: Final = 32  # a quick search for ended leases passes this many valid ones
 
 
 @dataclass
@@ -242,9 +243,12 @@ class Queue(Machine):
         return ids
 
     def _ended_leases(self) -> list[int]:
-        if len(self.leases) == len(self.taken):  # search only if a lease has expired
+        count = len(self.taken) - len(self.leases)
+        if count <= 0:
             return []
-        return sorted(set(self.taken).difference(self.leases))
+        # The oldest leases usually end first, so we try those before we list all.
+        ids = [id for id in islice(self.taken, count + OLDEST_LEASES) if id not in self.leases]
+        return sorted(ids if len(ids) == count else set(self.taken).difference(self.leases))
 
     def _ended_delays(self, count_max: int) -> list[int]:
         """Return jobs whose delay has ended: normally the earliest `count_max` of them."""

@@ -7,8 +7,9 @@ import pytest
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Locks, Queue, Schedule, TypedQueue
-from pyraft_fast.ready.queue import JOBS_MAX
+from pyraft_fast.ready.queue import JOBS_MAX, OLDEST_LEASES
 from pyraft_fast.testing import Cluster
+from tests.support.work import lines_run
 
 
 class Days(TypedQueue[date]): ...
@@ -28,6 +29,34 @@ def test_an_abandoned_job_counts_as_waiting_or_as_failed(cluster: Cluster) -> No
         assert queue.waiting() == 0
         cluster.pass_time(6)
         assert (queue.waiting(), len(queue.failures())) == counts
+
+
+@pytest.mark.parametrize("older", [1, 2 * OLDEST_LEASES])
+def test_jobs_come_again_in_order_wherever_their_leases_were(cluster: Cluster, older: int) -> None:
+    queue = cluster[Queue]
+    queue.put_many(["a"] * older + [*"abcdef"])
+    queue.take_many(older, lease=50)
+    for lease in (50, 5, 50, 5, 50, 5):
+        queue.take(lease)
+    queue.give_back(older + 1, 1)
+    queue.take(lease=5)
+    cluster.pass_time(6)
+    assert queue.waiting() == 4
+    assert [job.body for job in queue.take_many(9)] == [*"abdf"]
+
+
+def test_finding_an_ended_lease_does_not_visit_the_later_ones() -> None:
+    def work(later_count: int) -> int:
+        with Cluster(Queue, nodes=1) as cluster:
+            queue = cluster[Queue]
+            queue.put_many(["a"] * (1 + later_count))
+            queue.take(lease=5)
+            queue.take_many(later_count, lease=50)
+            cluster.pass_time(6)
+            assert queue.waiting() == 1
+            return lines_run(queue.waiting)
+
+    assert work(2000) < 2 * work(2 * OLDEST_LEASES)
 
 
 def test_a_stuck_worker_cannot_touch_a_lease_after_a_retry(cluster: Cluster) -> None:
