@@ -127,14 +127,24 @@ class Feed:
     # From the log
 
     def changed(self, view: StoreView, before: dict[str, Any] | None) -> None:
-        """Record the items that a command changed. `before` has their previous values, if known."""
-        for name, stored in view.changes.items():
-            # VERSION is our own hidden field. In a dict, it is a key like any other.
-            if name != VERSION or isinstance(view, StoredDict):
-                self._add(view, name, stored, ... if before is None else before.get(name))
+        """Record a command's changes. `before` has all the previous values, or is empty or None."""
+        is_table = isinstance(view, StoredDict)
+        # The selections that none of the changes concerns must not have to start over.
+        is_routed = bool(before) and view.store_name in self._routers
+        if is_table and not is_routed and self.overflows(len(view.changes)):
+            self._skip(view)
+        else:
+            for name, stored in view.changes.items():
+                # VERSION is our own hidden field. In a dict, it is a key like any other.
+                if is_table or name != VERSION:
+                    self._add(view, name, stored, before.get(name) if before else ...)
         if self.listener is not None:
             self.listener.changed(view)
         self._wake()
+
+    def overflows(self, count: int) -> bool:
+        """Whether so many changes at once would make all their readers start over."""
+        return count > FEED_CHANGES_MAX and not self._readers
 
     def expired(self, view: StoreView, name: str, before: Any) -> None:
         """Record that an item expired."""
@@ -145,6 +155,30 @@ class Feed:
 
     def _add(self, view: StoreView, name: str, stored: Any, before: Any) -> None:
         """Buffer one change, and drop the oldest ones if the buffer is full."""
+        self._count(view, 1)
+        self._append(BufferedChange(self._entry, self._place, view, name, stored, before))
+
+        while len(self._buffer) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
+            if self._readers and self._is_oldest_needed():
+                break
+            self._drop_oldest()
+
+    def _skip(self, view: StoreView) -> None:
+        """Drop a view's changes without buffering them, and with them all the older ones."""
+        self._count(view, len(view.changes))
+        while self._buffer:
+            self._drop_oldest()
+        self._newest_missing = place = self._entry, self._place
+
+        topics = [self.topic(view.machine_key), self.topic(view.store_name)]
+        for topic in topics:
+            topic.restart(place)
+        for router in self._routers.get(view.store_name, {}).values():
+            topics += router.restart(place)
+        self._note_waiting(topics)
+
+    def _count(self, view: StoreView, count: int) -> None:
+        """Advance the position by so many changes of a view, whose copy is then outdated."""
         if self._frozen:
             self._frozen.pop(view.store_name, None)
 
@@ -152,17 +186,14 @@ class Feed:
         entry = self._store.version
         if entry != self._entry:
             self._entry, self._place = entry, 0
-        self._place += 1
-        self._append(BufferedChange(entry, self._place, view, name, stored, before))
+        self._place += count
 
-        while len(self._buffer) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
-            if self._readers and self._is_oldest_needed():
-                break
-            oldest, topics = self._buffer.popleft()
-            self._newest_missing = place = oldest.entry, oldest.place
-            self._bytes -= _size(oldest, topics)
-            for topic in topics:
-                topic.drop(place)
+    def _drop_oldest(self) -> None:
+        oldest, topics = self._buffer.popleft()
+        self._newest_missing = place = oldest.entry, oldest.place
+        self._bytes -= _size(oldest, topics)
+        for topic in topics:
+            topic.drop(place)
 
     def _append(self, change: BufferedChange) -> None:
         view = change.view

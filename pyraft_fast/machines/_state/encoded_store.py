@@ -166,6 +166,8 @@ class EncodedStore(WriteSet):
             self.removed.update(self.data)
             self.changes.update(dict.fromkeys(filterfalse(new_items.__contains__, self.data)))
         if flushes:
+            if transaction.feed is not None and transaction.feed.overflows(len(self.data)):
+                self._before = {}  # the feed would drop them
             self._note_before(self.data)
             # With True, `flush` frees the items in the background.
             transaction.databases.change(

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import date
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -17,6 +18,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._feed import feed as feeds
 from pyraft_fast.testing import Cluster
 from tests.support.samples import sample
+from tests.support.work import lines_run
 from tests.unit.machines.feed.shop import Dearer, Key, Order, Shop, State, hand_over_twice
 
 ANN, BOB, DAY = "ann", "b\N{EURO SIGN}b", date(2027, 1, 1)
@@ -236,6 +238,60 @@ def test_other_changes_neither_wake_a_reader_nor_make_it_fall_behind(
     (router,) = feed._routers["shop.orders"].values()
     put(cluster, "eve", *range(100, 110))
     assert len(router._topics) == 2  # Ann has a reader, and Eve has changes
+
+
+@pytest.mark.parametrize("has_selection", [False, True])
+def test_a_write_that_overflows_the_buffer_is_skipped_with_the_same_result(
+    monkeypatch: pytest.MonkeyPatch, has_selection: bool
+) -> None:
+    monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 10)
+
+    def observe() -> tuple[list[Any], int]:
+        with closing(Cluster(Shop, nodes=1)) as cluster:
+            node, shop = cluster.node, cluster[Shop]
+            put(cluster, ANN, *range(50))
+            changes = node.changes(Shop)
+            readers = [changes.of(lambda shop: shop.orders), changes.of(lambda s: s.nicknames)]
+            readers += [of_customer(node, ANN)] * has_selection
+            assert all(next(reader).is_whole for reader in readers)
+            found, lines = [], 0
+            for write in (
+                partial(shop.replace, [((1, "b"), Order(ANN))]),
+                partial(put, cluster, ANN, 2),
+                partial(put, cluster, BOB, *range(100, 150)),
+                partial(shop.name, ANN, "annie"),
+            ):
+                lines += lines_run(write)
+                for reader in readers:
+                    news = available(node, reader)
+                    found.append([(c.items, c.gone, c.is_whole, c.position[1:]) for c in news])
+            return found, lines
+
+    found, lines = observe()
+    monkeypatch.setattr(feeds.Feed, "overflows", lambda feed, count: False)
+    expected, plain_lines = observe()
+    assert found == expected
+    assert lines < plain_lines - 1000
+
+
+def test_a_skipped_write_wakes_its_readers(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 10)
+    put(cluster, ANN, *range(50))
+    node, feed = cluster.node, cluster.node.machines.feed
+    readers = [of_customer(node, ANN), node.changes(Shop).of(lambda shop: shop.orders)]
+    assert all(next(reader).is_whole for reader in readers)
+
+    async def follow() -> list[DictChange]:
+        tasks = [asyncio.ensure_future(anext(reader)) for reader in readers]
+        while len(feed._waiting) < 2:
+            await asyncio.sleep(0)
+        cluster[Shop].replace([])
+        assert not feed._waiting
+        return await asyncio.gather(*tasks)
+
+    assert [(one.is_whole, one.items) for one in asyncio.run(follow())] == [(True, {})] * 2
 
 
 def test_a_backlog_keeps_a_selections_changes(
