@@ -12,7 +12,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._index import Total
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.machines._indexes.indexer import Indexer
-from pyraft_fast.machines._indexes.layers import TOP
+from pyraft_fast.machines._indexes.layers import TOP, all_between
 from pyraft_fast.machines._versions import driver, migration, migration_job
 from pyraft_fast.machines._versions.job_context import JobContext
 from tests.sim.kinds import Client, Kind
@@ -140,7 +140,7 @@ def _follows_table(view: Indexer) -> bool:
     seats = {name: table.form.fetch(table.committed_value(name)) for name in dict.keys(table.data)}
     for index in view.indexes:
         wanted = [index.layout.entries(seat, view.end_of(name)) for name, seat in seats.items()]
-        if [[entry] for entry in index.between(b"", TOP)] != sorted(wanted):
+        if [[entry] for entry in all_between(index.sorted, b"", TOP)] != sorted(wanted):
             return False
         if index.layout.summand is not None:
             index.sorted.add_up(b"", TOP, total := Total(), 1)

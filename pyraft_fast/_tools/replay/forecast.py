@@ -208,10 +208,12 @@ def _unreadable(lineage: Lineage, progress: Progress) -> Iterator[str]:
         # and any other field under its own name. `raw` returns a value without decoding it.
         view, problems = release.view_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
+        notes = noting()
         for name in counted(names, f"reading {field}", progress):
+            notes.lacks_default = notes.has_unknown = False
             try:
                 if (stored := view.committed_value(name)) is not None:
-                    value = form.fetch(stored, notes := noting())
+                    value = form.fetch(stored, notes)
 
                     # `fetch` records in `notes` whether it had to supply a default. If so, filling
                     # has skipped this item. Encoding it raises the reason, such as a default that

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
 
-from pyraft_fast._native._index import name_in
 from pyraft_fast.machines._indexes.entries import Entries, Layout, count_equal, fields_of_bound
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._indexes.layers import TOP
@@ -116,14 +115,17 @@ class IndexBinding:
         """Yield the keys of neighbouring items with equal fields. Call it inside a command.
 
         Even a unique index can have some, if they were stored before it was declared. We look only
-        at the stored entries, without any uncommitted changes.
+        at the stored items, without any uncommitted changes. So no index has to be built.
         """
-        self.indexer.table.note_full_scan()
-        self.indexer.prepare(self.entries)  # finishes the build, and may raise TryAgain
-        # The range ends before the entries with a None, which never count as duplicates.
-        named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
-        # Without its end, which identifies the item, an entry has only the indexed fields.
-        cut = ((entry.removesuffix(self.indexer.end_of(name)), name) for entry, name in named)
-        for (fields, name), (others, other) in pairwise(cut):
-            if fields == others:
-                yield self.indexer.table.key_of(name), self.indexer.table.key_of(other)
+        indexer, table = self.indexer, self.indexer.table
+        first_names: dict[bytes, str] = {}  # by the sort keys of their fields
+        repeated: dict[bytes, list[str]] = {}
+        for name in dict.keys(table.data):
+            stored = table.committed_value(name)
+            for prefix in indexer.entries_of_stored(self.entries, name, stored, b""):
+                first = first_names.setdefault(prefix, name)
+                if first != name and not prefix.startswith(TOP):  # any number may have None
+                    repeated.setdefault(prefix, [first]).append(name)
+
+        for prefix in sorted(repeated):
+            yield from pairwise(map(table.key_of, sorted(repeated[prefix], key=indexer.end_of)))

@@ -8,7 +8,6 @@ A page's *cursor* names an entry by its fields' values and its item's name.
 
 import base64
 import json
-from collections.abc import Iterator
 from datetime import time
 from decimal import Decimal
 from functools import partial
@@ -27,7 +26,7 @@ from pyraft_fast._native._index import (
 )
 from pyraft_fast.machines._indexes.columns import ORDERED, Column, Summand
 from pyraft_fast.machines._indexes.cutting import cutter_for
-from pyraft_fast.machines._indexes.layers import TOP, Layer, all_between
+from pyraft_fast.machines._indexes.layers import TOP, Layer
 from pyraft_fast.machines._values.codecs import RecordCodec, Scalar, TupleCodec
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -210,10 +209,6 @@ class Entries:
         self.gaps = {}
         self.failures = {}
         self.in_flight = None
-
-    def between(self, first: bytes, end: bytes) -> Iterator[bytes]:
-        """Yield all entries from `first` up to `end` that have neither None nor NaN."""
-        return all_between(self.sorted, first, end)
 
 
 # Bounds and cursors

@@ -14,6 +14,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from pyraft_fast._commands.upgrades import MIGRATE, MachineOffer, MigrationHost
+from pyraft_fast._native._entry import packb
 from pyraft_fast._output.development import is_program_outdated
 from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
@@ -106,11 +107,13 @@ class JobContext:
                 raise TryAgain
             yield POLL_SECONDS
 
-        # Exactly one step must have been applied, and it must be ours. We compare them as text,
+        # Exactly one step must have been applied, and it must be ours. We compare them as bytes,
         # since NaN equals nothing, and leave out the results that are appended to a switch.
         self._expected_serial += 1
         applied = lineage.last_step[: len(proposed)]
-        if lineage.entry.serial != self._expected_serial or repr(applied) != repr(proposed):
+        if lineage.entry.serial != self._expected_serial or applied[:1] != [action]:
+            raise TryAgain
+        if packb(applied) != packb(proposed):
             raise TryAgain
 
     def update_entry(self, **changes: Any) -> Job:

@@ -10,7 +10,7 @@ from uuid import UUID
 import pytest
 from pydantic import Secret, SecretStr
 
-from pyraft_fast import Machine, Stored, Timers, converts, read, write
+from pyraft_fast import Index, Machine, Stored, Timers, converts, read, write
 from pyraft_fast._store.agreement import LEVEL, MACHINES
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError, TryAgain
@@ -395,3 +395,22 @@ def test_a_timers_argument_cannot_become_ambiguous_while_it_waits(value):
         Bench(shop(wide), before=waiting(narrow)).migrate()
     Bench(shop(narrow | None), before=waiting(narrow)).migrate()
     Bench(shop(wide), before=Bench(shop(narrow)).migrate()).migrate()
+
+
+def test_a_new_unique_index_warns_of_the_items_that_repeat_another():
+    class Names(Machine, name="names"):
+        names: dict[int, str | None]
+
+        @write
+        def put(self, names: dict[int, str | None]) -> None:
+            self.names.update(names)
+
+    class UniqueNames(Names, name="names"):
+        by_name: Index[str | None] = Index("names", unique=True)
+
+    before = Bench(Names)
+    names = {1: "b", 2: "b", 10: "a", 9: "a", 11: "a", 3: None, 4: None, 5: "c"}
+    before(lambda m: m.put(names))
+    assert checked(Bench(UniqueNames, before=before))["warnings"] == [
+        "names.by_name is unique, but 3 items repeat another, such as 9 and 10; they stay"
+    ]
