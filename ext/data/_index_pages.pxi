@@ -9,6 +9,7 @@
 
 cdef enum:
     LONG_NUMBER = 255  # in place of a number in a record; the next four bytes have the real one
+    CACHE_LINE_BYTES = 64
     GROWTH_BYTES = 64  # a page's memory changes in such steps
 
 
@@ -99,6 +100,9 @@ cdef Place seek(const Node *node, Text entry) noexcept:
     cdef Py_ssize_t number, matched = 0, more
     cdef Record record
     cdef Text rest
+    # Each record tells where the next begins, so the cache misses would come one after the other.
+    for number in range(min(node.size, LEAF_BYTES_MAX) // CACHE_LINE_BYTES):
+        prefetch(at + (number + 1) * CACHE_LINE_BYTES)
     for number in range(node.length):
         record = read_record(at)
         if record.shared < matched:
