@@ -125,11 +125,9 @@ cdef inline bint put_common(Writer out, data) except -1:
         number = data
         memcpy(&bits, &number, 8)
         put_head(out, 0xCB, bits, 8)
-    elif out.is_plain:
-        return False
     elif data is True or data is False:
-        put_head(out, 0xC3 if data is True else 0xC2, 0, 0)
-    elif timestamp_of(data, &bits):
+        put_head(out, (0 if out.is_plain else 0xC2) + (data is True), 0, 0)
+    elif not out.is_plain and timestamp_of(data, &bits):
         put_head(out, 0xD7 if bits >> 32 else 0xD6, 0, 0)
         put_head(out, 0xFF, bits, 8 if bits >> 32 else 4)
     else:
@@ -170,7 +168,7 @@ cdef class Writer:
 
 
 cpdef Writer new_writer(encode, bint is_plain):
-    """With `is_plain`, booleans and times are left to `encode`, since they have other forms."""
+    """With `is_plain`, booleans become 1 and 0, and times are left to `encode`."""
     cdef Writer out = Writer.__new__(Writer)
     out.encode = encode
     out.is_plain = is_plain

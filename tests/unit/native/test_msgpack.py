@@ -10,6 +10,7 @@ from msgspec.msgpack import Ext, decode, encode
 
 from pyraft_fast._native._entry import KIND_COMMANDS, CommandDecoder, packb, seal, unpackb
 from pyraft_fast._native._msgpack import is_decimal, new_reader, new_writer, pick, shared_length
+from pyraft_fast.machines._values.plain import encode_as_answer
 from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_plain, unpack_words
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -31,6 +32,13 @@ VALUES = {
     "days": [EPOCH + timedelta(day, day * 37 % 86400, day % 3) for day in range(-9, 200_000, 13)],
     "seconds": [EPOCH + timedelta(seconds=second) for second in EDGES[:-3]],
 }
+
+
+@pytest.mark.parametrize("value", [True, False, None, 1, 0.5, Decimal("1.50"), EPOCH])
+def test_a_plain_writer_spells_values_as_an_answer_does(value):
+    out = new_writer(encode_as_answer, True)
+    out.put(value)
+    assert out.finish() == encode_as_answer(value)
 
 
 @pytest.mark.parametrize("name", VALUES)
