@@ -168,4 +168,6 @@ keep_for_replays(Locks, OldLocks, {"withdrawn_owners"})
 keep_for_replays(
     Queue, OldQueue, {"attempts_per_retry", "delay_ends", "by_delay_end", "delay_alarms"}
 )
-keep_for_replays(Schedule, OldSchedule, {"claim_owners", "next_starts", "withdrawn_runs"})
+keep_for_replays(
+    Schedule, OldSchedule, {"claim_owners", "next_starts", "withdrawn_runs", "slots_by_time"}
+)

@@ -44,6 +44,7 @@ from typing import Final
 from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
+from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.ready._checks import check_lease, check_upgraded, is_upgraded
 
@@ -82,6 +83,7 @@ class Schedule(Machine):
 
     # The names in each part. Old data may still list a job that has moved, so `asleep` decides.
     slots: dict[int, list[str]]
+    slots_by_time: Index[list[str]] = Index.by_key("slots")
     alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
     passed: int = 0  # the last slot whose jobs have been woken
 
@@ -401,12 +403,7 @@ class Schedule(Machine):
     def _wake(self) -> None:
         """Move the jobs of all slots whose time has come from `asleep` to `awake`."""
         now = math.floor(self.now.timestamp() * SLOTS)
-        slots: Iterable[int] = range(self.passed + 1, now + 1)
-        if now - self.passed > len(self.slots):  # fewer keys are stored than slots have passed
-            # This finds only first parts, since the keys of later ones are far above `now`.
-            slots = sorted(slot for slot in self.slots if slot <= now)
-
-        for slot in slots:
+        for slot in self._due_slots(now):
             part = slot
             while part in self.slots:
                 for name in self.slots.pop(part):
@@ -417,6 +414,14 @@ class Schedule(Machine):
                         self.awake[name] = True
                 part += PART_STEP
         self.passed = now
+
+    def _due_slots(self, now: int) -> Iterable[int]:
+        """Return the slots up to `now` that may have jobs. The keys of later parts lie above it."""
+        if self._work.store.level >= rules.KEY_RANGES:
+            return self.slots_by_time.keys(high=now)
+        if now - self.passed > len(self.slots):  # fewer keys are stored than slots have passed
+            return sorted(slot for slot in self.slots if slot <= now)
+        return range(self.passed + 1, now + 1)
 
 
 def _key_of(run: Run) -> str:

@@ -21,7 +21,7 @@ from pyraft_fast._legacy.machines.level11_codecs import (
     level11_type,
 )
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
-from pyraft_fast._legacy.machines.released import keep_fingerprints
+from pyraft_fast._legacy.machines.released import keep_fingerprints, new_fields_of
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
 from pyraft_fast._store.agreement import LEVEL_MIN
@@ -66,7 +66,7 @@ def level_of(shape: Shape) -> int:
     parts = (part for form in (*shape.forms, *given) for part in form.traits.codecs)
     if any(isinstance(part, Model) for part in parts):
         return rules.COMPLETE_VALUES
-    is_new = shape.indexes or shape.converters or shape.drops
+    is_new = shape.indexes.keys() - new_fields_of(shape) or shape.converters or shape.drops
     needs_codec = any(decoder_of(form) is None for form in shape.forms)
     return rules.MACHINE_CATALOG if is_new or needs_codec else rules.AGREEMENTS
 

@@ -50,9 +50,14 @@ def keep_fingerprints(shape: Shape, method: Method) -> None:
         shape.known_codes[method.name] = old_shape.codes(old_method)
 
 
+def new_fields_of(shape: Shape) -> set[str]:
+    """The dicts and indexes of a ready-made machine that old logs do not know."""
+    return {name for base in shape.kind.__mro__ for name in _NEW_FIELDS.get(base, ())}
+
+
 def as_released(shape: Shape, method: Method) -> tuple[Shape, Method]:
     """A ready-made machine and its write as old logs know them. Others are returned unchanged."""
-    new_fields = {name for base in shape.kind.__mro__ for name in _NEW_FIELDS.get(base, ())}
+    new_fields = new_fields_of(shape)
     if not new_fields or not method.is_write:
         return shape, method
     old_shape = shape._replace(

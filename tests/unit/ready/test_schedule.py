@@ -9,6 +9,7 @@ import pytest
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Schedule, schedule
 from pyraft_fast.testing import Cluster
+from tests.support.work import lines_run
 from tests.unit.machines.bench import Bench
 
 
@@ -185,3 +186,15 @@ def test_moved_and_cancelled_jobs_leave_nothing_behind(monkeypatch) -> None:
         for name in hours:
             jobs.cancel(name)
         assert not databases.enter("schedule.slots").data
+
+
+def test_a_claim_that_finds_nothing_does_not_visit_the_sleeping_jobs() -> None:
+    def work(count: int) -> int:
+        with Cluster(Schedule, nodes=1) as cluster:
+            jobs = cluster[Schedule]
+            for number in range(count):
+                jobs.every(f"job {number}", 1000 + number)
+            assert jobs.claim() is None
+            return lines_run(jobs.claim)
+
+    assert work(200) < work(2) + 200
