@@ -138,17 +138,20 @@ def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[st
             ) from None
         keys = [key] if key in table else []
 
-    secret_commands = _secret_commands(table)
-    items, size_bytes = [], 0
+    pairs, values, size_bytes = [], [], 0
     for key in islice(keys, count_max):
-        pair = shown_json(table.key_form, key), shown_json(table.form, table[key])
-        shown_key, value = map(json.loads, pair)
-        if secret_commands and table[key].command in secret_commands:
-            value = _masked_timer(value)
-        items.append([shown_key, value])
-        size_bytes += sum(map(len, pair))
+        values.append(table[key])
+        shown_key, shown_value = shown_json(table.key_form, key), shown_json(table.form, values[-1])
+        pairs.append(b"[%b,%b]" % (shown_key, shown_value))
+        size_bytes += len(shown_key) + len(shown_value)
         if size_bytes > PAGE_BYTES:
             break
+
+    items = json.loads(b"[%b]" % b",".join(pairs))
+    if secret_commands := _secret_commands(table):
+        for pair, timer in zip(items, values, strict=True):
+            if timer.command in secret_commands:
+                pair[1] = _masked_timer(pair[1])
 
     end = offset + len(items)
     return {

@@ -21,6 +21,7 @@ from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._versions.catalog import entry_of
 
 NAMED_ZONE: Final = re.compile(rb"\d\[\S+ [01]\]")  # ends a stored datetime, as in [Asia/Tokyo 0]
+to_json: Final = json.JSONEncoder(ensure_ascii=False).encode  # quicker than `json.dumps`
 EPILOG: Final = """\
   pyraft-fast state orders                  all fields, with the first items of each dict
   pyraft-fast state orders items            all items of one dict
@@ -108,5 +109,5 @@ def _lines(state: dict[str, Any]) -> Iterator[str]:
 
 def _text(value: object) -> str:
     """A value as JSON, with everything escaped that a terminal might act on."""
-    text = json.dumps(value, ensure_ascii=False)
+    text = to_json(value)
     return text if text.isprintable() else json.dumps(value)
