@@ -102,13 +102,15 @@ ATTRIBUTES: Final = {
     "_commands.acl.user.User": "plans",
     "_store.channels.PubSubMessage": "encoded",
     "_consensus.transport.receiver.Receiver": "is_open",
-    "_native._keyspace.Keyspace": "keeps_raw on_exposed",
+    "_native._keyspace.Keyspace": "on_exposed",
     "_native._keyspace.KeyTracker": (
         "digests_bytes has_plain_lists hides_from_machines is_applying is_behind store"
     ),
     "_native._keyspace.Moments": "is_on",
     "_native._keyspace.Outcome": "is_on",
-    "_native._keyspace.StoredContainers": "keeps_values surveys takes_scalars tracks_holds",
+    "_native._keyspace.PackedDict": "keeps_raw",
+    "_native._keyspace.StoredContainers": "keeps_values tracks_holds",
+    "_native._keyspace.ValueCheck": "surveys takes_scalars",
     "_native._memory.Uses": "now",
     "_native._rng.Generator": "state",
     "_native._wire.FrameReader": "frame_bytes_max",
