@@ -35,7 +35,9 @@ OPTIONS: dict[str, dict[str, object]] = {
     },
     "pyraft_fast.Future": {"members": ["get", "done", "add_done_callback"]},
     "pyraft_fast.Index": {
-        "members": ["__getitem__", "values", "keys", "items", "count", "get", "page", "page_items"],
+        "members": [
+            "__getitem__", "values", "keys", "items", "count", "sum", "get", "page", "page_items",
+        ],
     },
     "pyraft_fast.Changes": {"members": ["of"], "merge_init_into_class": False},
     "pyraft_fast.worker.waiting.Wait": {"members": False},

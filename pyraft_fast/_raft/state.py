@@ -110,7 +110,7 @@ class RaftState(BaseState):
     # Transitions
 
     def report_changes(self) -> None:
-        """Have the next Work report any change in role, leader or membership."""
+        """Have the next `RaftWork` report any change in role, leader or membership."""
         self._is_reported = False
 
     def move(self, role: Role) -> None:
@@ -123,7 +123,7 @@ class RaftState(BaseState):
         self._is_reported = False
 
     def set_vote(self, term: int, vote: str) -> None:
-        """Set term and vote, which change nowhere else. The next Work saves them."""
+        """Set term and vote, which change nowhere else. The next `RaftWork` saves them."""
         if term == self.term:
             check(self.vote in ("", vote), "one vote in a term", self.nid, term, self.vote, vote)
         check(term >= self.term, "terms never fall", self.nid, self.term, term)

@@ -1,14 +1,14 @@
 """The interface between the Raft core and its driver: configuration in, work out.
 
-In each turn, the driver passes its inputs to Raft, calls `take()`, and carries out the Work:
+In each turn, the driver passes its inputs to Raft, calls `take()`, and carries out the `RaftWork`:
 
 1. Send `send_now`. These messages may be reordered or lost.
 2. Write `snapshot` (the log restarts after it), and then `state` together with `entries`. An entry
    whose index is already on disk replaces that entry and all later ones.
-3. Once this and all earlier Works are synced, send `send_after_sync`. If there were entries, call
+3. Once this and all earlier work is synced, send `send_after_sync`. If there were entries, call
    `persisted(index, term)` for the last one.
 
-Works must be written and reported in the order they were taken. The driver may take many more while
+Work must be written and reported in the order it was taken. The driver may take much more while
 the disk is busy. `commit`, `reads` and the remaining fields can be used at once.
 """
 
@@ -180,7 +180,7 @@ class RaftWork:
 
 
 def no_work(commit: int) -> RaftWork:
-    """A Work with nothing to do."""
+    """A `RaftWork` with nothing to do."""
     work = RaftWork.__new__(RaftWork)
     work.commit = commit
     work.state = work.snapshot = work.role_change = work.membership = None
