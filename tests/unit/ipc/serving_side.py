@@ -263,7 +263,7 @@ class Server(Replica):
                 changes=SimpleNamespace(on_replaced=idle, has_feed=False, tracking=Nobody()),
                 channels=Nobody(),
                 databases=SimpleNamespace(
-                    users=SimpleNamespace(refresh=idle),
+                    attached=lambda _: SimpleNamespace(refresh=idle),
                     enter=lambda _: SimpleNamespace(data=SimpleNamespace(pairs=list)),
                 ),
             ),
