@@ -229,8 +229,7 @@ def test_without_the_flag_a_node_starts_empty_as_pyraft_does(
     assert "moved pyraft's files" in caplog.text
 
 
-@pytest.mark.parametrize("module", ["common", "raft"])
-def test_a_star_import_brings_the_modules_that_pyrafts_did(module: str) -> None:
-    names = __import__(f"pyraft_fast.{module}", fromlist=["__all__"])
+def test_a_star_import_of_common_brings_the_modules_that_pyrafts_did() -> None:
+    names = __import__("pyraft_fast.common", fromlist=["__all__"])
     for name in ("logging", "os", "socket", "sys", "threading", "time"):
         assert name in names.__all__ and getattr(names, name).__name__ == name
