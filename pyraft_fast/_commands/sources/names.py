@@ -64,6 +64,7 @@ class Names:
         self._modules: dict[str, SourceModule | None] = {}
         self._resolved: dict[ast.AST, list[Target]] = {}
         self._uses: dict[tuple[Variable, str], list[Place]] = {}
+        self._node_members: dict[str, list[Place]] = {}
 
     @cached_property
     def with_alias(self) -> Names:
@@ -276,8 +277,13 @@ class Names:
         value = getattr(sys.modules.get(module.name), "__dict__", {}).get(variable.name)
         return any(kind.__name__ in NODE_MAKERS for kind in type(value).__mro__)
 
-    def node_members(self, name: str) -> Iterator[Place]:
-        """Yield the statements that give the `RaftNode` an attribute of this name."""
+    def node_members(self, name: str) -> list[Place]:
+        """The statements that give the `RaftNode` an attribute of this name."""
+        if name not in self._node_members:
+            self._node_members[name] = [*self._find_node_members(name)]
+        return self._node_members[name]
+
+    def _find_node_members(self, name: str) -> Iterator[Place]:
         assignment = re.compile(rf"\.{name}\s*=[^=]")  # `.fee =`, but not `.fee ==`
         for module in self._node_makers:
             may_have_subclass = self._knows_alias or NODE_CLASS.search(module.text)
