@@ -129,7 +129,7 @@ class Driver:
         self._links = parts.links
         self._server = parts.server
         self._followed: tuple[Membership, Membership] | None = None
-        # Who opened each peer's newest link, even if that link has closed.
+        # The caller of each peer's newest link, even if that link has closed.
         self.callers: dict[str, Caller] = {}
         self._silence = SilenceWatch(self._links, self.callers)
         self._distances = DistanceWatch(self.raft, parts.host.log)

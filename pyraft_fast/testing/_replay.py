@@ -37,8 +37,9 @@ def replay_log(
 
     # After `Cluster.upgrade`, the log builds on a snapshot, `base`. Loading that is a generator,
     # which we must run to its end.
-    for _ in fresh.replica.log.loading_steps(entries.base.path) if entries.base.path else ():
-        continue
+    if entries.base.path:
+        for _ in fresh.replica.log.loading_steps(entries.base.path):
+            continue
     for record in entries.records:
         fresh.applier.record(record)  # applies the entry
     program.dismiss(fresh.node)  # or the program would go on adding new handlers to this node

@@ -1,1 +1,1 @@
-"""What commands report to subscribers and caches. `_store` has the channels and observers."""
+"""Reports changes to subscribers and caches. `_store` has the channels and observers."""

@@ -11,7 +11,7 @@ from typing import Any, Final, Literal, Protocol
 
 
 class Route(Enum):
-    """Where the data of a pass go to or come from."""
+    """The source or destination of the data in a pass."""
 
     STATE = auto()  # a store
     KEY = auto()  # the name of a table's item, in which equal values get the same spelling
