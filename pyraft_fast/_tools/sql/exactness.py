@@ -174,6 +174,8 @@ def _result_of(call: Term, inner: Exact) -> Exact:
         raise _refusal(call, f"{{}} could be rounded: {ADVICE}")
     if is_text and name in COMPARING:  # any text is greater than any number
         _give_collation(call)
+    if name == "sum" and inner is Exact.NUMBER:  # only a sum of true floats may be rounded
+        _give_collation(call)
     if name in SUMMING:
         return min(inner, Exact.NUMBER)
     return inner if name in CHOOSING else Exact.NO

@@ -53,6 +53,14 @@ def test_a_query_that_would_mislead_is_refused(query: str, problem: str) -> None
         ask(holding(dict[str, int], {"a": 2**63 - 1, "b": 1}), query)
 
 
+def test_a_sum_that_a_join_makes_too_long_is_refused() -> None:
+    bench = holding(dict[int, Decimal], {0: Decimal("9999999999999.99")})
+    many = "WITH u(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM u LIMIT 1001)"
+    with pytest.raises(RaftException, match="use decimal_sum"):
+        ask(bench, f"{many} SELECT sum(value) FROM t, u")
+    assert ask(bench, f"{many} SELECT decimal_sum(value) FROM t, u") == [("10009999999999989.99",)]
+
+
 @dataclass
 class Line:
     price: Decimal
