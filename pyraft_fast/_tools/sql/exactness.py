@@ -39,7 +39,6 @@ ROUNDING_TEXT: Final = frozenset({"abs", "ceil", "ceiling", "floor", "trunc", "p
 DECIMAL_FUNCTIONS: Final = frozenset({"decimal_add", "decimal_sub", "decimal_mul", "decimal_sum"})
 WALKERS: Final = frozenset({"json_each", "jsonb_each", "json_tree", "jsonb_tree"})
 WALKED: Final = ("value", "atom")  # the columns of those that hold the elements
-ORDERINGS: Final = frozenset({"<", "<=", ">", ">=", "between"})
 RELATIONS: Final = (COMPARISONS - {"like", "||", "and"}) | {"distinct"}
 COMPOUNDS: Final = frozenset({"union", "intersect", "except"})
 LIST_ENDS: Final = CLAUSES | COMPOUNDS | {"group", "order", "limit", ")", ";", ""}
@@ -122,8 +121,7 @@ class Statement:
 
     def _extracted(self, term: Term) -> Exact:
         """The exactness of `data->>path` and its like."""
-        *_, last = [term.parts[2:]] if term.is_extraction else [[], *_items(term.parts[:-1])]
-        path = "".join(map(str, last)).strip()
+        path = _path_of(term)
         exact = max((numbers.at(path) for numbers in self._nested), default=Exact.NO)
         if term.is_extraction and term.parts[1].text == "->":
             return Exact.TEXT if exact else Exact.NO
@@ -160,6 +158,14 @@ class Statement:
 def _is_name(term: Term) -> bool:
     is_literal = term.word in CONSTANTS or term.text.endswith("'") or NUMBER.fullmatch(term.text)
     return term.is_token_value and not is_literal
+
+
+def _path_of(extraction: Term) -> str:
+    """The text behind an arrow, or else that of a call's last argument."""
+    if extraction.is_extraction:
+        return str(extraction.parts[2]).strip()
+    arguments = _items(extraction.parts[:-1])
+    return "".join(map(str, arguments[-1])).strip() if arguments else ""
 
 
 def _result_of(call: Term, inner: Exact) -> Exact:
