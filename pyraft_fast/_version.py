@@ -1,3 +1,3 @@
 """The one place that states the version of the package."""
 
-VERSION = "0.11.0"
+VERSION = "0.12.0"
