@@ -72,7 +72,7 @@ nav:
       - security.md
       - monitoring.md
       - troubleshooting.md
-  - Newer parts:
+  - Optional parts:
       - groups.md
       - zookeeper.md
   - Look up:
