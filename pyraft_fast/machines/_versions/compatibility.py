@@ -46,9 +46,19 @@ def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bo
     # type, so a field that has none goes to `evolution_of` in any case.
     is_old_log = not (may_grow and release.rules.computes_writes)
     if is_old_log and field in entry.schema:
-        return strict_losses(field, entry.schema[field], release.schema.get(field), may_grow)
+        losses = strict_losses(field, entry.schema[field], release.schema.get(field), may_grow)
+        return [loss for loss in losses if not _may_be_same_type(loss, entry)]
 
     return evolution_of(release, field, entry).losses
+
+
+def _may_be_same_type(loss: Loss, entry: CatalogEntry) -> bool:
+    """Whether only Python may have changed, so that the data must decide.
+
+    On Python 3.10, release 0.8 cannot see through the quotes in `list["Comment"]`. It records such
+    a type as opaque, and nothing in the entry tells that from a type that really is.
+    """
+    return loss.was_opaque and loss.cause is Cause.NARROWED and not entry.has_own_codecs
 
 
 def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution:
@@ -66,6 +76,7 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
         evolution.bring_back(field, new[field])
     elif field in new:
         evolution.compare_field(field, old, new[field])
+        evolution.doubt(lambda loss: _may_be_same_type(loss, entry))
     elif release.version != entry.version:  # a migration must convert or drop it
         evolution.lose(field, old)
     else:

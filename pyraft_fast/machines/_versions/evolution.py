@@ -10,7 +10,7 @@ which `evidence` settles by looking at the data.
 """
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
 from pyraft_fast.machines._versions.alignment import aligned, in_terms_of
@@ -62,6 +62,11 @@ class Evolution:
     def lose(self, name: str, old: Type) -> None:
         """Count a whole field of a machine as lost."""
         self.losses += differences(name, old, None)
+
+    def doubt(self, is_doubtful: Callable[[Loss], bool]) -> None:
+        """Leave some of the losses found so far to the data."""
+        self.doubts += filter(is_doubtful, self.losses)
+        self.losses = [loss for loss in self.losses if not is_doubtful(loss)]
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
         """Compare a whole field of a machine."""

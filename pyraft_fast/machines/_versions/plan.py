@@ -141,17 +141,8 @@ def conflict_of(lineage: Lineage, release: Release) -> Conflict:
 def _other_fields_text(lineage: Lineage, release: Release, losses: list[Loss]) -> str:
     """Word the refusal of a class whose types do not fit those that its version has stored."""
     advice = "For any other change," if losses[0].advice else "Undo the change, or"
-    text = (
+    return (
         f"{lineage.name} was stored with other fields than this program's version "
         f"{release.version} has: {'; '.join(map(str, losses))}. {advice} make it version "
         f"{release.version + 1} with a migration"
     )
-    # Release 0.8 records a type as opaque if it leaves that type to pydantic, which depends on
-    # the version of Python. So a new Python alone can cause this conflict. RAFT.UPGRADE raises
-    # the level, after which the catalog gets the current kind of description.
-    if any(loss.was_opaque for loss in losses):
-        text += (
-            ". If only Python has changed, first run this program with release 0.11 on the "
-            "earlier Python, and send RAFT.UPGRADE"
-        )
-    return text

@@ -68,4 +68,4 @@ def retyped(path: str, old: Type, new: Type) -> Loss:
     """The loss for a path with other alternatives. A wider type is one only for its encoding."""
     cause = Cause.NARROWED if old.keys() - new.keys() else Cause.RESHAPED
     problem = f"{path} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
-    return Loss(cause, path, problem, was_opaque=CUSTOM in old)
+    return Loss(cause, path, problem, was_opaque=CUSTOM in old.keys() - new.keys())

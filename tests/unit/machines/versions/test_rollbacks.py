@@ -1,7 +1,6 @@
 """The data of a field that a rollback has left behind keep their meaning in later releases."""
 
 from enum import Enum
-from pathlib import Path
 from typing import Annotated, Any
 
 import pytest
@@ -232,12 +231,3 @@ def test_a_newer_member_of_a_tagged_union_does_not_pass_for_a_list() -> None:
     with pytest.raises(TryAgain):
         first(lambda m: m.t["wall"])
     assert deployed(first, newer)(lambda m: m.t["wall"]) is after.TEAL
-
-
-@pytest.mark.parametrize(("stored", "is_named"), [(Path("a"), True), ("a", False)])
-def test_a_refusal_names_python_only_for_a_type_that_pydantic_stored(stored, is_named) -> None:
-    first = deployed(None, {"t": dict[str, list[type(stored)]]})
-    first(lambda m: m.t.update(a=[stored]))
-    with pytest.raises(CommandError) as refusal:
-        deployed(first, {"t": dict[str, list[int]]})
-    assert ("on the earlier Python" in str(refusal.value)) == is_named
