@@ -8,6 +8,7 @@ agreed, we send the items with the stamps of that preview to the machine's hidde
 import argparse
 import json
 import sys
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TextIO
@@ -35,8 +36,9 @@ from pyraft_fast._tools.data.stored_machines import (
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, printable
 from pyraft_fast.machines._classes.repairs import ITEMS_MAX, REPAIR, Action, Copy
 from pyraft_fast.machines._repair_preview import Plan
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.schema import TABLE
 
 PAGE_BYTES: Final = 1 << 20  # a request for missing items ends early after this much
 LINES_SHOWN: Final = 40  # of missing items
@@ -130,7 +132,7 @@ class Repair:
 
         # Only a node can turn keys into names, which it does for any plan.
         named = self.preview(Plan(Action.DELETE, [(raw(key), b"") for key in keys]))
-        items = source.items_of(field)
+        items = self._items_in(source)
         if absent := [change.key for change in named if change.name not in items]:
             raise RaftException(f"the source has no item {printable(', '.join(absent))}")
         copies = [self._copy(source, change.name, items[change.name]) for change in named]
@@ -138,7 +140,7 @@ class Repair:
 
     def preview_missing(self, source: StoredMachine) -> list[Change]:
         """Ask which of the source's items the cluster lacks."""
-        described, items = self._types_in(source), source.items_of(self._stored_name)
+        described, items = self._types_in(source), self._items_in(source)
         copies = (self._copy(source, name, stored) for name, stored in items.items())
         changes, done = [], 0
         with ProgressLine(sys.stderr) as progress:
@@ -157,7 +159,19 @@ class Repair:
             {field: source.schema[field]},
             labels={field: entry.labels.get(field, {})},
             texts={field: entry.texts.get(field, {})},
+            has_exact_types=entry.has_exact_types,
         )
+
+    def _items_in(self, source: StoredMachine) -> dict[str, Any]:
+        """The source's items by name. Release 0.11 has stored an aliased dict as one value."""
+        described, field = self._types_in(source), self._stored_name
+        if TABLE in described.schema[field]:
+            return source.items_of(field)
+        # A value that is no bytes is no dict either, and the node then refuses its type.
+        whole = stored if isinstance(stored := source.value_of(field), bytes) else encode({})
+        reply = self._ask(Plan(Action.COPY, [], described, whole=whole))
+        items: dict[str, Any] = decode(b64decode(reply["split"]))
+        return items
 
     def _copy(self, source: StoredMachine, name: str, stored: Any) -> tuple[bytes, bytes]:
         return raw(name), encode(Copy(stored, source.end_ms_of(self._stored_name, name)))

@@ -5,6 +5,7 @@ secrets. The plan is msgpack, and the reply is JSON.
 """
 
 import json
+from base64 import b64encode
 from typing import Any
 
 import msgspec
@@ -13,9 +14,13 @@ from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.repairs import ITEMS_MAX, MISFITS, Action, RepairedField
 from pyraft_fast.machines._state_report import shown_json
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.renewal import items_in
+from pyraft_fast.machines._versions.schema import TABLE, Type
 
 
 class Plan(msgspec.Struct):
@@ -25,6 +30,7 @@ class Plan(msgspec.Struct):
     items: list[tuple[bytes, bytes]]  # each key, or for COPY its name, with its word for the write
     source: CatalogEntry | None = None  # for COPY: the types with which the backup has the field
     is_for_missing: bool = False  # leave out the items that exist, or have expired
+    whole: bytes | None = None  # for COPY: a dict that the backup has as one value, to be split
 
 
 def preview_repair(lineage: Lineage, attribute: str, word: str) -> str:
@@ -33,6 +39,8 @@ def preview_repair(lineage: Lineage, attribute: str, word: str) -> str:
     Each item has its position `at` in the plan, its `name`, and its `key` as it is shown. It has a
     `problem` if it would be refused. Otherwise it has its `stamp`, its value `before` and `after`
     unless it is absent then, and `is_same` if nothing would change.
+
+    For a plan with `whole`, the reply also has `split`: its stored items by name, as msgpack.
     """
     try:
         plan = msgspec.msgpack.decode(raw(word), type=Plan)
@@ -55,8 +63,11 @@ def preview_repair(lineage: Lineage, attribute: str, word: str) -> str:
             change = {"problem": str(error)}
         if change:
             items.append({"at": at, "name": name, "key": _shown_key(field, name), **change})
-    is_dict = field.table is not None
-    return json.dumps({"stored_name": field.stored_name, "is_dict": is_dict, "items": items})
+    reply = {"stored_name": field.stored_name, "is_dict": field.table is not None, "items": items}
+    if plan.whole is not None and field.table is not None:
+        split = {name: stored for name, stored, _ in items_in(field.table, plan.whole)}
+        reply["split"] = b64encode(encode(split)).decode()
+    return json.dumps(reply)
 
 
 def _check_source(lineage: Lineage, field: RepairedField, source: CatalogEntry) -> None:
@@ -68,9 +79,24 @@ def _check_source(lineage: Lineage, field: RepairedField, source: CatalogEntry) 
             f"{release.version}: migrate it with `pyraft-fast dev --backup`, and copy from a "
             "backup of that"
         )
-    stored = lineage.entry.but(schema=source.schema, labels=source.labels, texts=source.texts)
+    if field.stored_name not in source.schema:
+        raise CommandError(f"the source has no field {field.title}")
+    schema = {field.stored_name: _renewed_type(release, field, source)}
+    stored = lineage.entry.but(schema=schema, labels=source.labels, texts=source.texts)
     if losses := field_losses(release, field.stored_name, stored):
         raise CommandError(f"the source's items do not fit {field.title}: {losses[0]}")
+
+
+def _renewed_type(release: Release, field: RepairedField, source: CatalogEntry) -> Type:
+    """The field's type in the source, as it would be after `renewal` if it is from release 0.11."""
+    name = field.stored_name
+    described = source.schema[name]
+    if source.has_exact_types:
+        return described
+    if described == release.level11.schema.get(name):
+        return release.declared.schema[name]
+    is_whole = field.table is not None and described.keys() == {"dict"}
+    return {TABLE: described["dict"]} if is_whole else described
 
 
 def _shown_key(field: RepairedField, name: str) -> str:

@@ -59,9 +59,9 @@ class Release:
         # state is still stored in the way of release 0.11; see `follow_entry`.
         self.declared = Description(shape_of(type(machine)), is_legacy=False)
         self.shape, self.current = self.declared.shape, self.declared
-        self._level11 = self.declared
+        self.level11 = self.declared
         if (shape := level11_shape(self.shape)) is not self.shape:
-            self._level11 = Description(shape, is_legacy=False)
+            self.level11 = Description(shape, is_legacy=False)
         # Whether the catalog describes types as release 0.8 does. `Lineage` keeps this up to date.
         # It stays True at level 9 until the class is recorded anew, whereas `written_shape` follows
         # the level at once.
@@ -102,7 +102,7 @@ class Release:
     def follow_entry(self, has_exact_types: bool, is_legacy: bool) -> None:
         """Describe the state as the class declares it, or else as release 0.11 stores it."""
         self.has_legacy_entry = is_legacy
-        current = self.declared if has_exact_types else self._level11
+        current = self.declared if has_exact_types else self.level11
         if current is self.current:
             return
         self.current, self.shape = current, current.shape
@@ -263,7 +263,7 @@ class Release:
     @cached_property
     def legacy(self) -> Description:
         """The class as release 0.8 describes it."""
-        return Description(self._former_shape(self._level11.shape), is_legacy=True)
+        return Description(self._former_shape(self.level11.shape), is_legacy=True)
 
     @property
     def written_shape(self) -> Shape:
@@ -281,7 +281,7 @@ class Release:
         # checked like any new class.
         if any(homes_in(form.codec) for form in self.declared.shape.forms):
             return None
-        return None if self.legacy.checksum == self._level11.checksum else self.legacy.checksum
+        return None if self.legacy.checksum == self.level11.checksum else self.legacy.checksum
 
     @cached_property
     def old_log_command(self) -> str:

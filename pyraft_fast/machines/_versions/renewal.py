@@ -40,14 +40,14 @@ def renew(context: JobContext, release: Release) -> Job:
     for name in whole:
         table = release.declared_tables[name]
         stored = fields.committed_value(name) or fields.defaults[name]
-        contents[table.store_name] = [*_items(table, stored)]
+        contents[table.store_name] = [*items_in(table, stored)]
     for store_name, items in contents.items():
         for page in in_pages(iter(items), PAGE_BYTES):
             yield from context.submit("load", store_name, page)
     yield from context.submit("replace", _renewed(lineage.entry, release).encode(), {})
 
 
-def _items(table: StoredDict, stored: bytes) -> Iterator[Item]:
+def items_in(table: StoredDict, stored: bytes) -> Iterator[Item]:
     """Yield the items in a dict's data. Their values stay data, and so keep any unknown fields."""
     try:
         items = MapCodec(table.key_form.codec, Anything()).lift(decode(stored), ENCODE)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from decimal import Decimal
 from enum import Enum
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 from uuid import UUID, uuid4
 
 import pytest
@@ -14,9 +14,10 @@ from pydantic import BaseModel, Field, SecretStr
 
 from pyraft_fast import Index, Machine, Stored, Table, Timers, raft, read, write
 from pyraft_fast._tools import repair as repair_tool
-from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast._tools.data.stored_machines import machines_in
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.testing import Cluster
-from tests.unit.machines.bench import Bench
+from tests.unit.machines.bench import Bench, machine
 from tests.unit.tools.copies import Terminal, repair, stored
 
 
@@ -285,6 +286,50 @@ def test_items_that_would_be_misread_are_not_copied(later: Any, problem: str) ->
         repair(cluster, "copy", "desk", "states", source=source)
 
 
+type Cats = dict[tuple[str, int], Cat]
+type Spots = dict[tuple[str, int], Spot]
+
+
+class Venue[T = Decimal](Machine):
+    """Release 0.11 stores the first two as single values, and takes `T` for `Any`."""
+
+    cats: Cats
+    posters: Final[dict[int, bytes]] = {}
+    prices: dict[str, T]
+
+    @read
+    def shown(self) -> str:
+        return repr((self.cats, self.posters, self.prices))
+
+
+def fill_venue(venue: Any) -> None:
+    venue.cats.update({("a", 1): Cat(9), ("b", 2): Cat(3, ["ball"])})
+    venue.posters[7] = b"\xff"
+    venue.prices["a"] = Decimal("9.50")
+
+
+def test_items_are_copied_from_before_the_upgrade() -> None:
+    old = Bench(Venue, level=11).migrate()
+    old(fill_venue)
+    source = machines_in(old.store)["venue"]
+    with Cluster(Venue, nodes=1) as cluster:
+        cluster.upgrade()
+        for words in ["cats", '["a", 1]'], ["cats"], ["posters"], ["prices"]:
+            status, said = repair(cluster, "copy", "venue", *words, source=source)
+            assert (status, said.splitlines()[-1]) == (0, "changed 1 item")
+        expected = {("a", 1): Cat(9), ("b", 2): Cat(3, ["ball"])}, {7: b"\xff"}
+        assert cluster[Venue].shown() == repr((*expected, {"a": Decimal("9.50")}))
+
+
+@pytest.mark.parametrize("kind", [Spots, int])
+def test_a_single_value_of_another_type_is_not_taken_for_an_empty_dict(kind: Any) -> None:
+    source = machines_in(Bench(machine({"t": kind}), level=11).migrate().store)["m"]
+    with Cluster(machine({"t": Cats}), nodes=1) as cluster:
+        cluster.upgrade()
+        with pytest.raises(RaftException, match="do not fit"):
+            repair(cluster, "copy", "m", "t", source=source)
+
+
 def test_a_migration_between_showing_and_writing_stops_a_repair() -> None:
     with Cluster(Desk, nodes=1) as cluster, pytest.raises(RaftException, match="has changed"):
         repair(
@@ -303,9 +348,9 @@ def test_a_handler_cannot_repair(cluster: Cluster) -> None:
         cluster.send("sneak")
 
 
-def test_a_repair_waits_for_level_12() -> None:
+def test_a_repair_is_refused_below_level_12() -> None:
     plan = b"\x82\xa6action\xa6delete\xa5items\x90".decode(errors="surrogateescape")
-    with pytest.raises(TryAgain, match=r"RAFT\.UPGRADE"):
+    with pytest.raises(CommandError, match=r"RAFT\.UPGRADE"):
         Bench(Desk, level=11).node.machines.report_state(
             ["raft.state", "desk", "states", "REPAIR", plan]
         )
