@@ -9,6 +9,7 @@ from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 
 from msgspec import UnsetType
 
+from pyraft_fast._runtime.signatures import with_annotations
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._values.constraints import annotate
@@ -29,7 +30,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 def hints_of(source: Any, where: str, has_extras: bool = False) -> dict[str, Any]:
     """Return the hints of a class or function; with `has_extras`, the annotated ones."""
     try:
-        return get_type_hints(source, include_extras=has_extras)
+        return get_type_hints(with_annotations(source), include_extras=has_extras)
     except NameError as error:
         raise ConfigError(
             f"{where}: {error}: a machine's types must be available in its module at run time"

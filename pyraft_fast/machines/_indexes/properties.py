@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any, get_type_hints
 
 from pyraft_fast._native._index import follow
+from pyraft_fast._runtime.signatures import with_annotations
 from pyraft_fast.errors import ConfigError, text_of
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -29,7 +30,8 @@ def property_type(cls: Any, name: str) -> ValueType | None:
         return None
     where = f"the property {cls.__name__}.{name}"
     try:
-        return ValueType(get_type_hints(found.fget)["return"], where, scope=(found.fget,))
+        hints = get_type_hints(with_annotations(found.fget))
+        return ValueType(hints["return"], where, scope=(found.fget,))
     except KeyError, NameError:
         raise TypeError(f"{where} needs a return type that is available at run time") from None
     except ConfigError as error:
