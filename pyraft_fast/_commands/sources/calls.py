@@ -34,7 +34,7 @@ CALLING: Final = ("defaultdict", "dropwhile", "filter", "map", "reduce", "starma
 LOGGING_METHODS: Final = frozenset(
     {
         "critical", "debug", "error", "exception", "info", "log", "log_debug", "log_error",
-        "log_info", "log_warn", "warn", "warning",
+        "log_info", "log_warn", "success", "trace", "warn", "warning",
     }
 )  # fmt: skip
 # An expression stands for the program's function or class, or the name of a library's.

@@ -38,6 +38,7 @@ OUTPUT_METHODS: Final = (
 )
 # The functions of other libraries are taken for output if their result is not used.
 CHANGING_LIBRARIES: Final = ("bisect", "heapq", "operator")
+COMPUTING: Final = ("abs", "float", "format", "int", "len", "max", "min", "repr", "round", "str")
 STORING_METHODS: Final = ("call", "request", "set_ttl")  # of the node
 
 
@@ -108,8 +109,13 @@ class Flow:
             case ast.NamedExpr(target):
                 uses = self._after_assignment(module, [target])
                 return None if uses is None else [*uses, (module, parent)]
-            case ast.If(_, body, others):
-                return self._after_test(module, body + others)
+            case ast.withitem(_, target):
+                # We do not follow `__enter__` and `__exit__`, in which an own class may store it.
+                if self._reached.classes_of(module, node):
+                    return None
+                return self._after_assignment(module, [target] if target else [])
+            case ast.If():
+                return self._after_test(module, _decided_by(module, parent))
             case ast.stmt():
                 return None
         return [(module, parent)]
@@ -117,17 +123,28 @@ class Flow:
     def _after_test(self, module: SourceModule, branches: list[ast.stmt]) -> list[Place] | None:
         """A test affects what its branches assign, as in `if took > self.longest`."""
         targets: list[ast.expr] = []
-        for statement in branches:
+        waiting = [*branches]
+        for statement in waiting:  # the list grows while we loop
             if self._only_reports(module, statement):
                 continue
             match statement:
-                case ast.Assign(assigned, value) if not _has_call(value):
+                case ast.Assign(assigned, value) if self._only_computes(module, value):
                     targets += assigned
-                case ast.AugAssign(target, _, value) if not _has_call(value):
+                case ast.AugAssign(target, _, value) if self._only_computes(module, value):
                     targets.append(target)
+                case ast.If(test, body, others) if self._only_computes(module, test):
+                    waiting += body + others
                 case _:
                     return None
         return self._after_assignment(module, targets)
+
+    def _only_computes(self, module: SourceModule, value: ast.expr) -> bool:
+        """Whether an expression calls nothing that could change the data."""
+        callees = (part.func for part in ast.walk(value) if isinstance(part, ast.Call))
+        return all(
+            getattr(callee, "id", "") in COMPUTING and not self._names.resolve(module, callee)
+            for callee in callees
+        )
 
     def _after_argument(
         self, module: SourceModule, call: ast.Call, argument: ast.AST
@@ -205,14 +222,31 @@ class Flow:
         return any(path.is_data for path in self.aliases.paths(module, node))
 
     def _is_new_container(self, module: SourceModule, name: ast.Name, target: ast.AST) -> bool:
-        """Whether `target` is an item or method of a local variable such as `order = {}`."""
+        """Whether `target` is an item or method of a local variable that holds a new object.
+
+        Examples are `order = {}`, `**fields`, and the span that a library's tracer returns.
+        """
         variable = module.variable(name)
         if variable.scope not in self._reached.functions or module.parents[name] is not target:
             return False
         match [module.parents[binding] for binding in variable.bindings]:
             case [ast.Assign([_], ast.Dict() | ast.List())]:
                 return True
+            case [ast.arguments(kwarg=ast.arg(arg))]:
+                return arg == name.id
+            case [ast.Assign([_], ast.Call() as call) | ast.withitem(ast.Call() as call)]:
+                return self._is_made_by_library(module, call)
         return False
+
+    def _is_made_by_library(self, module: SourceModule, call: ast.Call) -> bool:
+        """Whether a call is like `tracer.start_span(name)`, and gets nothing from the node."""
+        given = [*call.args, *(keyword.value for keyword in call.keywords)]
+        if any(path.root == NODE for one in given for path in self.aliases.paths(module, one)):
+            return False
+        meanings = self._reached.meanings(module, call.func)
+        is_own = any(not isinstance(one, str) for one in meanings)
+        is_kept = bool(self.aliases.paths(module, call))  # as with `CARTS.get(user)`
+        return not (is_own or is_kept) and self._is_global(module, root_of(call))
 
     def _attribute_reads(self, name: str) -> list[Place]:
         return [
@@ -295,8 +329,12 @@ def root_of(node: ast.AST) -> ast.AST:
     return node
 
 
-def _has_call(node: ast.AST) -> bool:
-    return any(isinstance(part, ast.Call) for part in ast.walk(node))
+def _decided_by(module: SourceModule, test: ast.If) -> list[ast.stmt]:
+    """The statements that an `if` runs or skips. A bare `return` skips the rest of the function."""
+    match test, module.parents[test]:
+        case ast.If(_, [*first, ast.Return(None)], []), ast.FunctionDef(body=body):
+            return first + body[body.index(test) + 1 :]
+    return test.body + test.orelse
 
 
 def _is_read(node: ast.AST) -> bool:

@@ -11,13 +11,16 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.testing import Cluster
 
 PROGRAM = """
-import bisect, functools, heapq, itertools, logging, os, random, secrets, sys, time, uuid
+import bisect, contextlib, functools, heapq, itertools, logging, os, random, secrets, sys
+import time, uuid
 import datetime as dates
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from random import choice, shuffle
 from time import perf_counter
 from uuid import UUID, uuid4
+from typing import cast
+from unittest.mock import MagicMock
 import {helpers} as helpers
 
 log = logging.getLogger(__name__)
@@ -153,6 +156,35 @@ class Tally:
 
 TALLY = Tally()
 
+tracer = MagicMock()
+
+@contextlib.contextmanager
+def request():
+    yield uuid4().hex
+
+class Stamping:
+    def __init__(self, node, at):
+        self.node, self.at = node, at
+    def __exit__(self, *error):
+        keep(self.node, self.at)
+
+def rarely(text):
+    at = time.time()
+    if at - STATISTICS["said"] < 60:
+        return
+    STATISTICS["said"] = at
+    if text:
+        log.warning(text)
+
+def tidy(node):
+    if time.time() < node.data["due"]:
+        return
+    del node.data["k"]
+
+def fields(**extra):
+    extra["at"] = time.time()
+    return extra
+
 def timed(function):
     @functools.wraps(function)
     def run(node, words):
@@ -217,6 +249,16 @@ REFUSED = {
     "node.data['k'] = retry(time.time)": CLOCK,
     "node.data['k'] = in_seconds(5)": CLOCK,
     "late = 0\nif time.time() > 5:\n    late = 1\nreturn late": CLOCK,
+    "tidy(node)": CLOCK,
+    "node.data['k'] = fields(a=1)": CLOCK,
+    "if time.time() > 5:\n    return\nreturn 1": CLOCK,
+    "if time.time() > 5:\n    last = node.data['k'].pop()": CLOCK,
+    "if time.time() > 5:\n    if words:\n        node.data['k'] = 1": CLOCK,
+    "with Stamping(node, time.time()):\n    pass": CLOCK,
+    "with contextlib.nullcontext(time.time()) as at:\n    node.data['k'] = at": CLOCK,
+    "jobs = cast(list, node.data['k'])\njobs.append(time.time())": CLOCK,
+    "digest = tracer.new()\ndigest.update(time.time())\nreturn digest.result()": CLOCK,
+    "with request() as id:\n    node.data[id] = 1": ID,
     "node.data['k'] = vars(User('ann'))": ID,
     "node.data['k'] = vars(Invoice(5))": ID,
     "Ids.last += 1\nnode.data[str(Ids.last)] = 1": VARIABLE,
@@ -242,6 +284,14 @@ REFUSED = {
     "node.data[str(next(IDS))] = 1": VARIABLE,
 }
 ALLOWED = [
+    "with tracer.span('a', attributes={'id': uuid4()}):\n    node.data['k'] = 1",
+    "with tracer.span('a') as span:\n    span.set_attributes({'at': time.time()})",
+    "span = tracer.start(at=time.time())\nnode.data['k'] = 1\nspan.end(at=time.time())",
+    "with request() as id:\n    log.info(id)\n    node.data['k'] = 1",
+    "from loguru import logger\nlogger.bind(a=1).success(time.time())",
+    "log.info('done', extra=fields(a=1))",
+    "rarely('hot key')",
+    "took = time.time() - 1\nif took > 1:\n    text = str(round(took))\n    log.warning(text)",
     "audit.info(node, time.time())",
     "audit.log(node, node.now())",
     "end = time.monotonic() + 1\nwhile time.monotonic() < end:\n    pass",

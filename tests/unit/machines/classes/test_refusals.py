@@ -5,14 +5,14 @@ import re
 import sys
 from collections import Counter, OrderedDict, UserDict, defaultdict, deque
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, wraps
 from textwrap import indent
 from typing import Annotated, Any, ClassVar
 
 import pytest
 from msgspec import Meta
 
-from pyraft_fast import Machine, Node, write
+from pyraft_fast import Index, Machine, Node, write
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.testing import Cluster
@@ -50,6 +50,16 @@ def fibonacci(n):
 
 def signed(user=None):
     return user or tenant.get()
+
+def audit(text):
+    if tenant.get() is None:
+        return
+    log.info(text)
+
+def fields(**extra):
+    if user := tenant.get():
+        extra["tenant"] = user
+    return extra
 
 class Sequence:
     def __init__(self):
@@ -138,6 +148,8 @@ REFUSED = {
     "if helpers.user.get(None) != name:\n    raise ValueError": CONTEXT,
     "order = self.orders[1]\norder.owner = signed()": CONTEXT,
     "self.orders[1] = Order(1)": CONTEXT,
+    "if tenant.get() != name:\n    return\nself.last = 1": CONTEXT,
+    "self.notes.update(fields())": CONTEXT,
     "self.timers.after(5)": NO_TIMER,
     "self.timers.at(self.now, key=name).ring": NO_TIMER,
 }
@@ -151,6 +163,8 @@ ALLOWED = [
     "global last_id\nlast_id += 1\nself.notes[name] = name",
     "STATISTICS['calls'] += 1\nself.last = STATISTICS['rate']",
     "STATISTICS[tenant.get()] += 1",
+    "audit(name)",
+    "log.info(name, extra=fields(name=name))",
     "Shop.calls += 1\nif Shop.calls % 100 == 0:\n    self.ring()",
     "METRICS.labels(tenant.get()).inc()\nself.metrics.count(tenant.get(), new_id())",
     "extra = {}\nextra['tenant'] = tenant.get()\nlog.info(name, extra=extra)",
@@ -293,3 +307,36 @@ def test_a_decorator_that_hides_a_command_is_refused(decorator) -> None:
     assert refusal_of_machines([machine({}, {"ring": write(decorator(ring))})]) == ""
     hidden = machine({}, {"ring": decorator(write(ring))})
     assert "M.ring is no command" in refusal_of_machines([hidden])
+
+
+def test_types_are_found_behind_decorators_that_lose_them() -> None:
+    def stacked(function):
+        def timed(*args):
+            return function(*args)
+
+        # The decorators of prometheus_client do this, which leaves nothing for `wraps` to copy.
+        timed.__name__, timed.__wrapped__ = function.__name__, function
+        timed.__annotations__ = function.__annotations__
+        return wraps(timed)(lambda *args: timed(*args))
+
+    @dataclass
+    class Line:
+        cents: int
+
+        @property
+        @stacked
+        def euros(self) -> float:
+            return self.cents / 100
+
+    class Bill(Machine):
+        lines: dict[str, Line]
+        by_euros: Index[Line] = Index("lines", "euros")
+
+        @write
+        @stacked
+        def add(self, cents: int) -> Line:
+            self.lines["a"] = Line(cents)
+            return self.by_euros[cents / 100].values()[0]
+
+    with Cluster(Bill) as cluster:
+        assert cluster[Bill].add(250) == Line(250)
