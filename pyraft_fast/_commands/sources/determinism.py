@@ -29,7 +29,9 @@ class Mistake(NamedTuple):
 
 
 CLOCK: Final = Mistake(
-    "reads the clock", "Write node.now(), or datetime.fromtimestamp(node.now(), UTC) for a date"
+    "reads the clock",
+    "Write node.now(), or datetime.fromtimestamp(node.now(), UTC) for a date. For a duration that "
+    "you only report, use time.perf_counter()",
 )
 RANDOM: Final = Mistake(
     "draws a random value",
@@ -47,8 +49,8 @@ SECRET: Final = Mistake(
 )
 VARIABLE: Final = Mistake(
     "changes a variable that a restart resets",
-    "Keep the value in node.data. For one that is computed from its arguments alone, and never "
-    "changed, use functools.cache",
+    "Keep the value in node.data, and begin a counter above the ids that are stored already. For a "
+    "value that is computed once, use functools.cache, and for statistics a global dict",
 )
 KEPT: Final = Mistake(
     "uses a value from node.data that is kept between calls",

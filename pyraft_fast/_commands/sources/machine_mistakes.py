@@ -24,7 +24,8 @@ from pyraft_fast._commands.sources.names import Names
 
 COUNTER: Final = Mistake(
     "uses a counter that a restart or another leader begins again",
-    "Count in a field of the machine, as in self.last_id += 1",
+    "Count in a field of the machine, as in self.last_id += 1. If ids are stored already, give "
+    "that field a default above all of them",
 )
 CONTEXT: Final = Mistake(
     "reads a context variable, and would get its default instead of the caller's value",

@@ -144,7 +144,7 @@ def check_attributes(value: Any, read: Callable[[Any], Any], encoded: Any, befor
             cls, name = difference.owner
             refuse(
                 f"{cls.__name__}.{name} is not a field, so its value would be lost: declare it as "
-                "one, or compute it in a property"
+                "one, or compute it in a property or cached_property"
             )
 
 
