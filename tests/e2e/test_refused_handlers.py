@@ -91,6 +91,10 @@ def test_a_refused_programs_data_stay_in_reach(nodes, tmp_path: Path):
     assert command("backup", old.addr, tmp_path / "old.backup")[0] == 0
     with Client(old.addr) as client:
         assert client.command("number", "c") == 3
+    status, said = command("versions", old.addr, "--program", tmp_path / "mistaken.py")
+    assert status == 1
+    assert "REFUSED: write handler 'order' reads the clock" in said
+    assert command("versions", old.addr, "--program", tmp_path / "corrected.py")[0] == 0
     old.kill()
 
     refused = nodes("n1", "mistaken.py", is_refused=True)

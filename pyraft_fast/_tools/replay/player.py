@@ -43,7 +43,7 @@ from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._tools.replay.differences import held_by
-from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
+from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast, handler_refusals
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.outcome_check import ReplayCheck
 from pyraft_fast._tools.replay.states import blocks, store_checksums
@@ -239,6 +239,8 @@ class Player(Engine):
         offers = functions.scan()
         rollout = HandlerRollout.of(report, functions.definitions)
         found = forecast(host.store, host.machines.versions, offers, rollout, progress)
+        tables = {offset: worker.table for offset, worker in host.worker_map.items()}
+        found["refused"] += handler_refusals(tables)
         self.pipe.send_bytes(END)
         self._send(found)
 

@@ -1,9 +1,12 @@
 """`versions --program` fails if a rollout would interrupt a write handler, and only then."""
 
+import time
+
 import pytest
 
+from pyraft_fast import Node
 from pyraft_fast._store.agreement import HandlerVersion
-from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
+from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast, handler_refusals
 from tests.unit.machines.bench import Bench, machine
 
 RUNNING = HandlerVersion(1, 7, False, 7, (), 7, 7)
@@ -59,3 +62,17 @@ def test_a_single_node_has_no_rollout():
 )
 def test_other_rollouts_pass(agreed, offer):
     assert not refused(agreed, offer)
+
+
+def test_handlers_that_would_stop_the_start_are_refused(tmp_path):
+    def stamp(node, words):
+        return time.time()
+
+    node = Node("1", "127.0.0.1:5010", folder=tmp_path)
+    node.worker.handler["clock"] = [stamp, "r", 0, 0]
+    assert handler_refusals({0: node.worker.table}) == []
+
+    node.worker.handler["select"] = [stamp, "we", 0, 0]
+    first, *_, last = handler_refusals({0: node.worker.table})
+    assert first.startswith("write handler 'select' reads the clock")
+    assert last.startswith("clients cannot call the handler 'select'")
