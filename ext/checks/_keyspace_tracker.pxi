@@ -406,7 +406,9 @@ cdef class KeyTracker:
         self.listeners.note_write(key, same)
         if self.rules().is_in_write_handler:
             self.old_notes.note_change(key)
-            if self.written is not None:
+            # A container that is put back is reported only while somebody observes the keys. That
+            # differs between nodes and in a replay, so it must not count in the outcome.
+            if self.written is not None and same is _nothing:
                 self.written.setdefault(key, _unassigned)
         if self.digest.is_on:
             self.digest.note_write(key)
