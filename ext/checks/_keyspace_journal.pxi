@@ -315,7 +315,7 @@ cdef class Journal:
 
     # Containers that a handler holds
 
-    cdef int lend(self, object value) except -1:
+    cdef int lend(self, object value, int depth) except -1:
         """The handler is about to get a stored value, and may change anything in it."""
         address = address_of(value)
         cdef Log log = <Log> _logs.get(address)
@@ -325,7 +325,9 @@ cdef class Journal:
             return 0
         Py_EnterRecursiveCall(b" while a value is saved")
         try:
-            return self.lend_all(value) if type(value) is tuple else self.lend_container(value)
+            if type(value) is tuple:
+                return self.lend_all(value, depth + 1)
+            return self.lend_container(value, depth)
         finally:
             Py_LeaveRecursiveCall()
 
@@ -390,21 +392,22 @@ cdef class Journal:
             self.close_loan(<RecordLog> self.loans.pop())
         return 0
 
-    cdef int lend_all(self, object parts) except -1:
+    cdef int lend_all(self, object parts, int depth) except -1:
         for part in parts:
             if not is_scalar(<PyObject*> part):
-                self.lend(part)
+                self.lend(part, depth)
         return 0
 
-    cdef int lend_container(self, object container) except -1:
+    cdef int lend_container(self, object container, int depth) except -1:
         # It gets a new log even if a command has saved it, since the review must find the same
         # changes on a node where that command has worked on a packed value.
         cdef Log log = self.begin_log(container)
         log.is_lent, log.is_large = True, len(container) > sizes.lent_whole_max
+        log.depth = depth
         if type(log) is StreamLog:
             (<StreamLog> log).digest = digest_value(container, WHOLE)
         elif type(log) is ListLog and not log.is_large:
-            self.lend_all((<ListLog> log).whole)
+            self.lend_all((<ListLog> log).whole, depth + 1)
         elif type(log) is ListLog:
             (<ListLog> log).elements = {}
             self.track(container)
@@ -422,7 +425,7 @@ cdef class Journal:
         while PyDict_Next(log.entries, &at, &key, &value):
             if not is_scalar(value) and not is_plain(part := <object> value):
                 log.old[<object> key] = part
-                self.lend(part)
+                self.lend(part, log.depth + 1)
         return 0
 
     cpdef bint is_lent(self, object container) except -1:
@@ -482,7 +485,7 @@ cdef class Journal:
             self.assigned[address_of(value)] = value
         self.note_kind(key, value)
         self.note_raw_texts(data, key)
-        return self.lend(value)
+        return self.lend(value, 0)
 
     cdef int note_stored(self, Keyspace data, object key, object value) except -1:
         """The review must look at a value that is put at a key."""
@@ -510,7 +513,7 @@ cdef class Journal:
         if self.is_lent(source):
             self.fetch(data, key, target)
         elif self.has_handler:  # the target may be the handler's, and takes it for a new element
-            self.lend(element)
+            self.lend(element, 1)
 
     cdef u64 review_keys(self, Keyspace data, Review review) except? 0:
         cdef KeyTracker tracker = data.tracker

@@ -64,6 +64,7 @@ cdef class Log:
     cdef object target
     cdef bint is_lent
     cdef bint is_large  # its parts are lent one by one, as the handler reaches them
+    cdef int depth  # a lent target is known to fit inside so many containers
     cdef bint is_visited  # the review is inside it
 
     cdef int stop(self) except -1:

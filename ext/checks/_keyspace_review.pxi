@@ -36,6 +36,19 @@ cdef bint is_frozen(object value, Py_ssize_t* values_left) except -1:
     return True
 
 
+cdef bint fits_at(object container, int depth) except -1:
+    """Whether a container with all its parts can be stored inside so many others."""
+    if depth >= NESTED_MAX:
+        return False
+    if PyDict_Check(container) or isinstance(container, (list, tuple, deque)):
+        for part in dict.values(container) if PyDict_Check(container) else container:
+            if is_scalar(<PyObject*> part) or is_plain(part) or category(part) != CONTAINER:
+                continue
+            if not fits_at(part, depth + 1):
+                return False
+    return True
+
+
 class _Unstorable(Exception):
     """Ends the walk. `HandlerChecker.refuse_value` then finds the words for it."""
 
@@ -119,6 +132,11 @@ cdef class Review:
         else:
             digest = self.whole(new, False, number, depth + 1)
         log.is_visited = False
+        # Its unchanged parts, which we have not visited, have moved down with it.
+        if log.is_large and depth > log.depth:
+            if not fits_at(new, depth):
+                raise _Unstorable
+            log.depth = depth
         return digest
 
     cdef object add_part(self, object part, object parent, object place):

@@ -111,7 +111,7 @@ cdef int lend_for_good(Log log, object place, object part) except -1:
     elif address_of(part) not in (<ListLog> log).elements:
         at, size = place, len(log.target)
         (<ListLog> log).element_at(part, at + size if at < 0 else at, size).count = 1
-    return log.journal.lend(part)
+    return log.journal.lend(part, log.depth + 1)
 
 
 # Dicts

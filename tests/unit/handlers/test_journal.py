@@ -67,6 +67,16 @@ def test_a_value_that_cannot_be_stored_is_refused_at_any_size(node, count, mista
     assert node.state() == before
 
 
+@pytest.mark.parametrize("count", [3, 70])
+def test_a_value_cannot_grow_too_deep_by_moving_at_any_size(node, count):
+    wrap = f"data['state'] = {{'before': data.get('state'), **dict.fromkeys(range({count}))}}"
+    for _ in range(100):
+        node.write(wrap)
+    with pytest.raises(TypeError, match="more than 100 inside each other"):
+        node.write(wrap)
+    node.write("data['moved'] = {**data.pop('state')}")
+
+
 @pytest.mark.parametrize("count", SIZES)
 def test_a_part_that_has_left_the_data_may_hold_anything(node, count):
     fill(node, count)
