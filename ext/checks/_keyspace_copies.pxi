@@ -9,13 +9,34 @@
 #
 # An encoder that is written in C reads a dict's or list's memory, past these methods. So that
 # memory has the stored parts until the copy is filled. Where even that would take too long, the
-# encoder must raise TypeError rather than miss data, so the memory has one `Unfilled`. A read
-# handler then runs again with whole copies (`ReadHandler`).
+# encoder must raise TypeError rather than miss data, so the memory has an `Unfilled`. A read
+# handler then runs again with whole copies (`ReadHandler`). A list has one for each element, since
+# msgpack takes its length from the memory, but its elements from `__iter__`.
+#
+# C code that hands parts to the program must not find the stored ones; see _keyspace_detours.pxi.
 
 import operator
 
 cdef extern from "Python.h":
     object PyInstanceMethod_New(object function)  # a compiled function does not bind by itself
+    int PyDict_Update(object entries, object added) except -1
+
+cdef extern from *:
+    """
+    static void swap_lists(PyObject *one, PyObject *other) {
+        PyListObject *a = (PyListObject *) one, *b = (PyListObject *) other, old = *a;
+        a->ob_item = b->ob_item, a->allocated = b->allocated;
+        b->ob_item = old.ob_item, b->allocated = old.allocated;
+        Py_SET_SIZE(one, Py_SIZE(other));
+        Py_SET_SIZE(other, old.ob_base.ob_size);
+    }
+    """
+    void swap_lists(object one, object other) noexcept
+
+cdef enum:
+    SPARE_LISTS_MAX = 4
+
+cdef object _lazy_mark = object()  # each lazy dict or list refers to it, so we know if one exists
 
 
 cdef inline bint is_immutable(PyObject* value) noexcept:
@@ -170,7 +191,7 @@ class ReadOnlyList(ProgramCopy, list):
 class FilledDict(ProgramCopy, dict):
     """A `LazyDict` after its first change. Both need the same slots for that."""
 
-    __slots__ = ("_stored", "_parts")
+    __slots__ = ("_stored", "_parts", "_mark")
 
     def _plain(self):
         return dict(self)
@@ -179,7 +200,7 @@ class FilledDict(ProgramCopy, dict):
 class FilledList(ProgramCopy, list):
     """The same for a `LazyList`."""
 
-    __slots__ = ("_stored", "_parts")
+    __slots__ = ("_stored", "_parts", "_mark")
 
     def _plain(self):
         return list(self)
@@ -269,20 +290,59 @@ class Unfilled:
 
 
 Unfilled.__name__ = "part of a large value from node.data (take copy.deepcopy of that value)"
+cdef object _unfilled = Unfilled()
+cdef list _spare_lists = []  # of placeholders; reusing them keeps a long list's copy cheap
+
+
+cdef check_layouts():
+    cdef list one = [1], other = [2, 3]
+    swap_lists(one, other)
+    one.append(4)
+    if one != [2, 3, 4] or other != [1]:
+        raise ImportError("pyraft-fast cannot swap the memory of lists; use a supported CPython")
+
+
+check_layouts()
+
+
+cdef int add_placeholders(object items, Py_ssize_t count) except -1:
+    """Put so many `Unfilled` into the memory of an empty list."""
+    cdef list spare = []
+    cdef Py_ssize_t at
+    for at in range(len(_spare_lists)):
+        if abs(len(_spare_lists[at]) - count) < count // 2:
+            spare = _spare_lists.pop(at)
+            break
+    del spare[count:]
+    spare += [_unfilled] * (count - len(spare))
+    swap_lists(items, spare)
+    return 0
+
+
+cdef int empty_memory(object items) except -1:
+    """Empty the memory of a lazy list, and keep its placeholders for another."""
+    cdef list spare = []
+    swap_lists(items, spare)
+    if spare and spare[0] is _unfilled:
+        hide_from_collector(spare)
+        _spare_lists.append(spare)
+        del _spare_lists[:-SPARE_LISTS_MAX]
+    return 0
 
 
 class LazyDict(ProgramCopy, dict):
-    __slots__ = ("_stored", "_parts")
+    __slots__ = ("_stored", "_parts", "_mark")
 
     def __init__(self, stored, bint is_read_only):
+        follow_converters()
         self._parts = None if is_read_only else PartCopies()
-        self._stored = stored
+        self._stored, self._mark = stored, _lazy_mark
         if PyDict_Size(stored) <= sizes.shallow_copy_entries_max:
             if is_read_only:  # a write may change the original at any time
                 self._stored = stored = PyDict_Copy(stored)
-            dict.update(self, stored)
+            PyDict_Update(self, stored)
         else:
-            PyDict_SetItem(self, "", Unfilled())
+            PyDict_SetItem(self, "", _unfilled)
 
     def _entries(self):
         """The stored entries, for a loop. Writes go on while a thread is in one."""
@@ -292,11 +352,15 @@ class LazyDict(ProgramCopy, dict):
         cdef PartCopies parts = self._parts
         return {key: part_of(parts, part) for key, part in dict.items(self._entries())}
 
-    def _fill(self):
+    def _show(self):
+        """Put the copies of all parts into the memory."""
         entries = self._plain()
         PyDict_Clear(self)
-        dict.update(self, entries)
-        self._stored = self._parts = None
+        PyDict_Update(self, entries)
+
+    def _fill(self):
+        self._show()
+        self._stored = self._parts = self._mark = None
         self.__class__ = FilledDict
         return self
 
@@ -384,16 +448,20 @@ class LazyValues(ProgramCopy, ValuesView):
 
 
 class LazyList(ProgramCopy, list):
-    __slots__ = ("_stored", "_parts")
+    __slots__ = ("_stored", "_parts", "_mark")
 
     def __init__(self, stored, bint is_read_only):
+        follow_converters()
         self._parts = None if is_read_only else PartCopies()
-        self._stored = stored
+        self._stored, self._mark = stored, _lazy_mark
         if len(stored) <= sizes.plain_list_max:
             self._stored = list_of(stored)  # a write may change the original at any time
-            list.extend(self, self._stored)
+            PyList_SetSlice(self, 0, 0, self._stored)
         else:
-            list.append(self, Unfilled())
+            add_placeholders(self, len(stored))
+
+    def __del__(self):
+        empty_memory(self)
 
     def _elements(self):
         """The stored elements, for a loop. Writes go on while a thread is in one."""
@@ -403,9 +471,15 @@ class LazyList(ProgramCopy, list):
         cdef PartCopies parts = self._parts
         return [part_of(parts, part) for part in self._elements()]
 
+    def _show(self):
+        """Put the copies of all parts into the memory."""
+        items = self._plain()
+        empty_memory(self)
+        swap_lists(self, items)
+
     def _fill(self):
-        list.__setitem__(self, slice(None), self._plain())
-        self._stored = self._parts = None
+        self._show()
+        self._stored = self._parts = self._mark = None
         self.__class__ = FilledList
         return self
 

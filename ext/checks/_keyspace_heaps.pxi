@@ -2,15 +2,12 @@
 #
 # Its C functions reach into any list directly, past the methods that tell the journal of a change
 # (_keyspace_tracked.pxi), or that fill or protect a copy (_keyspace_copies.pxi). So for such a
-# list, heapq_detours.h leads them here. These functions make the same comparisons and the same
-# moves by subscript, even if a comparison fails.
+# list, _keyspace_detours.pxi leads them here. These functions make the same comparisons and the
+# same moves by subscript, even if a comparison fails.
 
 import _heapq
 from functools import partial
 from operator import gt, lt
-
-cdef extern from "heapq_detours.h":
-    bint add_detour(object function, tuple kinds, object target) noexcept
 
 
 cdef int rise(object heap, Py_ssize_t at, object item, object precedes) except -1:
@@ -66,17 +63,14 @@ def _heapify(precedes, heap, /):
         heap[:] = items
 
 
-cdef divert_heapq():
+cdef list heap_detours():
+    """Each function of `heapq`, the position of its heap, and the function to call instead."""
     functions = {
         "heappush": _heap_push, "heapreplace": _heap_replace, "heappop": _heap_pop,
         "heappushpop": _heap_push_pop, "heapify": _heapify,
     }
-    kinds = tracked_kind(list), LazyList, ReadOnlyList
-    for name, function in functions.items():
-        for suffix, precedes in (("", lt), ("_max", gt)):
-            target = partial(function, precedes)
-            if not add_detour(getattr(_heapq, name + suffix), kinds, target):
-                raise ImportError("pyraft-fast cannot follow heapq; use a supported CPython")
-
-
-divert_heapq()
+    return [
+        (getattr(_heapq, name + suffix), 0, partial(function, precedes))
+        for name, function in functions.items()
+        for suffix, precedes in (("", lt), ("_max", gt))
+    ]

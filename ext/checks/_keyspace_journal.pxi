@@ -436,6 +436,7 @@ cdef class Journal:
         return (log is not None and log.is_lent) or address_of(container) in self.assigned
 
     cdef int track(self, object container) except -1:
+        follow_converters()
         kind = tracked_kind(type(container))
         self.tracked += (container, kind)
         return 0 if self.pauses else set_kind(container, kind)

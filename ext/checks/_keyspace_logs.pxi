@@ -138,7 +138,7 @@ cdef class DictLog(Log):
 
     cdef int note_clear(self) except -1:
         self.save_whole()
-        for key, value in dict.items(self.entries):
+        for key, value in (<dict> self.entries).items():  # past the methods of a tracked one
             PyDict_SetDefault(self.old, key, value)
         self.added = None
         return 0
@@ -179,7 +179,7 @@ cdef class DictLog(Log):
 cdef int fill_dict(object entries, object source) except -1:
     """Replace a dict's entries. This bypasses the methods of subclasses."""
     PyDict_Clear(entries)
-    for key, value in dict.items(source):
+    for key, value in (<dict> source).items():
         PyDict_SetItem(entries, key, value)
     return 0
 

@@ -7,21 +7,26 @@
 # part that they hand out. Those of a list also report its changes. The object stays the same, and
 # our own code sees only its plain type (`Journal.pause`).
 #
-# A handler can tell by `type(users) is dict`. It can also bypass these methods, with a call such as
-# `dict.get(users, name)`, or through an extension that reads the dict's memory. A change that it
-# makes to a part which it has got that way is neither checked nor undone.
+# A handler can tell by `type(users) is dict`. C code can bypass these methods by reading the dict's
+# memory, and _keyspace_detours.pxi follows the functions that we know to do so. If another
+# extension hands out a part that way, a change to that part is neither checked nor undone.
+#
+# Those detours lead `dict.pop(users, name)` back to these methods, which therefore reach the plain
+# ones through `call_plain` or the C API.
 
 from operator import index as as_index
 
 cdef extern from "Python.h":
     void Py_SET_TYPE(object value, PyTypeObject* kind)
+    void drop_ref "Py_DECREF"(PyObject* value)
 
 cdef dict _tracked_kinds = {}  # by plain type
 cdef dict _plain_kinds = {}  # by tracked type
+cdef list _detoured_kinds = []  # the tracked types, and those of copies
 
 
 cdef object tracked_kind(object plain):
-    """The tracked subclass of a type. We keep it for ever, so instances need not refer to it."""
+    """The tracked subclass of a type."""
     kind = _tracked_kinds.get(plain)
     if kind is None:
         if issubclass(plain, dict):
@@ -36,6 +41,7 @@ cdef object tracked_kind(object plain):
         ):
             raise ImportError("pyraft-fast cannot track containers; use a supported CPython")
         _tracked_kinds[plain], _plain_kinds[kind] = kind, plain
+        _detoured_kinds.append(kind)
     return kind
 
 
@@ -44,7 +50,12 @@ cdef inline object plain_kind(object value):
 
 
 cdef inline int set_kind(object value, object kind) except -1:
+    # The garbage collector counts on an instance's reference to its class. Built-in ones have none,
+    # but are immortal.
+    cdef PyObject* old = <PyObject*> Py_TYPE(value)
+    add_ref(<PyObject*> kind)
     Py_SET_TYPE(value, <PyTypeObject*> kind)
+    drop_ref(old)
     return 0
 
 
@@ -140,7 +151,7 @@ cdef class EntryIterator:
 
     def __cinit__(self, entries, order, bint gives_items, /):
         self.address, self.gives_items = address_of(entries), gives_items
-        self.items = order(dict.items(entries))
+        self.items = order(call_plain(entries, dict.items, ()))
 
     def __iter__(self):
         return self
@@ -165,7 +176,7 @@ class TrackedItems(ItemsView):
         return EntryIterator(self._mapping, reversed, True)
 
     def __repr__(self):
-        return repr(dict.items(self._mapping))
+        return repr(call_plain(self._mapping, dict.items, ()))
 
 
 class TrackedValues(ValuesView):
@@ -180,34 +191,38 @@ class TrackedValues(ValuesView):
         return EntryIterator(self._mapping, reversed, False)
 
     def __repr__(self):
-        return repr(dict.values(self._mapping))
+        return repr(call_plain(self._mapping, dict.values, ()))
 
 
 class TrackedDict(Tracked):
     __slots__ = ()
 
     def __getitem__(self, key, /):
-        value = dict.__getitem__(self, key)
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            raise KeyError(key)
+        value = <object> found
         if not is_scalar(<PyObject*> value):
             lend_part(tracking_log(self), key, value, True)
         return value
 
     def get(self, key, default=None, /):
         lend_entry(self, key, True)
-        return dict.get(self, key, default)
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        return default if found is NULL else <object> found
 
     def setdefault(self, key, default=None, /):
         lend_entry(self, key, True)
-        return dict.setdefault(self, key, default)
+        return <object> PyDict_SetDefault(self, key, default)
 
     def pop(self, key, /, *default):
         lend_entry(self, key, False)
-        return plain_kind(self).pop(self, key, *default)
+        return call_plain(self, plain_kind(self).pop, (key, *default))
 
     def popitem(self, /):
         if PyDict_Size(self):
             lend_entry(self, next(_dict_reversed(self)), False)
-        return plain_kind(self).popitem(self)
+        return call_plain(self, plain_kind(self).popitem, ())
 
     def __iter__(self):
         """Overriding this makes `dict(entries)` and `{**entries}` use `__getitem__`."""
@@ -236,7 +251,8 @@ class TrackedHash(TrackedDict):
     def __setitem__(self, field, value, /):
         cdef HashLog log = <HashLog> tracking_log(self)
         # Storing a container back, as `+=` does, is a change in place.
-        is_put_back = not is_plain(value) and dict.get(self, field) is value
+        is_stored = PyDict_GetItemWithError(self, field) == <PyObject*> value
+        is_put_back = is_stored and not is_plain(value)
         dict.__setitem__(self, field, value)
         if log is not None and not is_put_back:
             log.assigned_fields.add(field)
@@ -320,7 +336,7 @@ class TrackedList(Tracked):
         if PyList_Check(self) and type(index) is int and 0 <= index < len(self):
             value = <object> PyList_GET_ITEM(self, index)
         else:
-            value = plain_kind(self).__getitem__(self, index)
+            value = call_plain(self, plain_kind(self).__getitem__, (index,))
         if not is_scalar(<PyObject*> value):
             lend_part(tracking_log(self), as_index(index), value, True)
         return value
@@ -329,7 +345,8 @@ class TrackedList(Tracked):
         return _lending_elements(self, plain_kind(self).__iter__(self), 0, 1)
 
     def __reversed__(self):
-        return _lending_elements(self, plain_kind(self).__reversed__(self), len(self) - 1, -1)
+        values = call_plain(self, plain_kind(self).__reversed__, ())
+        return _lending_elements(self, values, len(self) - 1, -1)
 
     def copy(self, /):
         lent_slice(self, slice(None))

@@ -28,7 +28,7 @@ key, can inline the dict's functions. `tests/repo/test_layers.py` checks which m
 `ext/checks` has its subclass `Keyspace`, and the checks on handlers. Start with the tracker.
 
     who may change what      tracker, data, deadlines, guard, reading, copies
-    all or nothing           transaction, journal, logs, records, tracked, heaps
+    all or nothing           transaction, journal, logs, records, tracked, detours, heaps
     checking write handlers  review, notes, storable, enums
     comparing nodes          digest, changes, outcome, depth
     the time of a command    moments
@@ -173,6 +173,7 @@ include "_keyspace_tracked.pxi"
 include "_keyspace_heaps.pxi"
 include "_keyspace_review.pxi"
 include "_keyspace_journal.pxi"
+include "_keyspace_detours.pxi"
 include "_keyspace_transaction.pxi"
 include "_keyspace_data.pxi"
 

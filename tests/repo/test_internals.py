@@ -64,18 +64,19 @@ INTERNALS = {
         r"\b(ob_item|ob_start|ob_alloc)\b",
         at_import("check_layouts"),
         {
+            "_keyspace.pyx": "a read of one element of a long list allocates nothing for the rest",
             "_resp.pyx": "no call into Python for each word and each piece of a reply",
             "_system.pyx": "a client's output buffer keeps its memory between replies",
         },
     ),
-    "the C functions behind heapq": Internal(
-        r"->m_ml",
-        at_import("divert_heapq"),
-        {"_keyspace.pyx": "a handler's push onto a heap of 100,000 records copies none of them"},
+    "the C functions behind heapq, methods and converters": Internal(
+        r"->(m_ml|d_method)",
+        at_import("divert_functions"),
+        {"_keyspace.pyx": "a handler that changes one of 100,000 records copies no other"},
     ),
     "changing the type of a list or dict": Internal(
         r"\bPy_SET_TYPE\(value",
-        at_import("divert_heapq"),  # it makes the first such type, and so compares the layouts
+        at_import("divert_functions"),  # it makes the first such types, and compares the layouts
         {"_keyspace.pyx": "the journal saves only the parts that a handler reaches"},
     ),
     "the recursion counters of a thread": Internal(

@@ -21,14 +21,9 @@ from pyraft_fast.raft import RaftNode
 from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
 from tests.unit.commands.fake_node import FakeNode
-from tests.unit.handlers.running import NOT_COMPARED, read
+from tests.unit.handlers.outside import SIZES, in_callback, in_read, in_thread
+from tests.unit.handlers.running import NOT_COMPARED
 
-SIZES = {
-    "whole": {},
-    "shallow": {"read_copy_values_max": 1},
-    "one at a time": {"read_copy_values_max": 1, "open_loans_max": 1},
-    "unfilled": {"read_copy_values_max": 1, "shallow_copy_entries_max": 1, "plain_list_max": 2},
-}
 VALUES = {
     "users": {name: {"name": name, "tags": ["a", ("b", ["c"])]} for name in ("ann", "bob", "cy")},
     "jobs": [{"id": number, "log": [number]} for number in range(4)],
@@ -97,29 +92,6 @@ def node(request):
 def evaluate(source, data):
     modules = {"copy": copy, "heapq": heapq, "json": json, "msgspec": msgspec, "pickle": pickle}
     return eval(source, {"d": data, "VALUES": VALUES, **modules})
-
-
-def in_thread(node, function):
-    """Run a function as a program's thread does while the node is serving."""
-    node.store.tracker.reserve(lambda: False)
-    try:
-        with ThreadPoolExecutor(1) as pool:
-            return pool.submit(function).result()
-    finally:
-        node.store.tracker.reserve(None)
-
-
-def in_callback(node, function):
-    """The same for a callback that the program has left on the serving thread's loop."""
-    node.store.tracker.reserve(lambda: True)
-    try:
-        return function()
-    finally:
-        node.store.tracker.reserve(None)
-
-
-def in_read(node, function):
-    return read(node, lambda node, words: function())
 
 
 def is_plain(value):
@@ -193,6 +165,7 @@ def test_one_element_of_a_large_value_is_read_without_copying_the_others(run):
         finally:
             tracemalloc.stop()
 
+    run(node, look)  # a long list's placeholders are allocated once
     found, peak_bytes = run(node, look)
     assert found == (500, 500)
     assert peak_bytes < 10_000
