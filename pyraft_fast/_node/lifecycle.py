@@ -331,7 +331,7 @@ class Lifecycle(DataView):
                 load_lazy_imports(release.program_code())
 
     def _check_program(self) -> None:
-        """Raise StartError for a mistake in a write handler or a machine that would harm data."""
+        """Raise StartError for a mistake in a handler or a machine that would harm data."""
         specs = [spec for worker in self.worker_map.values() for spec in worker.table.own_specs()]
         if refusal := refusal_of(specs) or refusal_of_machines(self.machines):
             raise StartError(refusal)

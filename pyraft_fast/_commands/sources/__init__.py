@@ -30,6 +30,7 @@ A second, narrower search finds the code that surely runs, so that a program can
     aliases.py            says which lasting objects, such as the data, an expression stands for
     flow.py               says whether a value in that code can reach the data or the answer
     leftovers.py          finds the values that a handler takes over from earlier calls
+    exact_types.py        finds tests such as `type(value) is list`, which depend on a value's size
     determinism.py        the mistakes of write handlers, such as `time.time()`
     machine_flow.py       the same question for a machine, whose data are its fields
     machine_mistakes.py   the mistakes of machines, such as ids from a global counter

@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from pyraft_fast._commands.sources.aliases import Aliases
 from pyraft_fast._commands.sources.calls import CALLABLES, Reached
+from pyraft_fast._commands.sources.exact_types import exact_type_tests
 from pyraft_fast._commands.sources.flow import Flow
 from pyraft_fast._commands.sources.handlers import code_of, names_for
 from pyraft_fast._commands.sources.leftovers import Leftovers
@@ -56,6 +58,10 @@ KEPT: Final = Mistake(
     "uses a value from node.data that is kept between calls",
     "That is no longer the stored value, so fetch it from node.data in each call",
 )
+EXACT_TYPE: Final = Mistake(
+    "tests the exact type of a stored value",
+    "A large dict or list comes as a subclass, so use isinstance",
+)
 
 # The functions of libraries that are a mistake
 FUNCTIONS: Final = {
@@ -92,28 +98,39 @@ def refusal_of(specs: list[CommandSpec]) -> str:
 
     Only a handler's newest version is examined. Stored entries may need the earlier ones.
     """
-    lines = [
-        f"write handler {spec.name!r} {text}"
-        for spec in specs
-        if spec.write and spec.source is Source.HANDLER
-        for text in mistakes_in(declared(spec.function).adapts or spec.function)
-    ]
-    if not lines:
-        return ""
-    return "\n".join(
-        [
-            *lines[:SHOWN_MAX],
+    of_writes: list[str] = []
+    of_reads: list[str] = []
+    for spec in specs:
+        if spec.source is not Source.HANDLER:
+            continue
+        handler = declared(spec.function).adapts or spec.function
+        if spec.write:
+            of_writes += [f"write handler {spec.name!r} {text}" for text in mistakes_in(handler)]
+        else:
+            of_reads += [f"handler {spec.name!r} {text}" for text in mistakes_in_read(handler)]
+
+    lines = [*of_reads, *of_writes][:SHOWN_MAX]
+    if of_writes:
+        lines.append(
             "A write handler runs on every node and again after a restart, so it must always do "
             "the same. If the old code has stored data, keep it as an earlier version of the "
-            "corrected handler: @raft.version(2, earlier={1: old_function})",
-        ]
-    )
+            "corrected handler: @raft.version(2, earlier={1: old_function})"
+        )
+    return "\n".join(lines)
 
 
 def mistakes_in(handler: Callable[..., object]) -> tuple[str, ...]:
     """Describe each mistake of a write handler, with its file, its line and the remedy."""
     names = names_for(handler).full
     return _mistakes(names, *code_of(names, handler))
+
+
+def mistakes_in_read(handler: Callable[..., object]) -> tuple[str, ...]:
+    """The same for a handler that only one node runs, and that may therefore read the clock."""
+    names = names_for(handler).full
+    reached = Reached(names, *code_of(names, handler))
+    tests = exact_type_tests(reached, Aliases(names, reached))
+    return described((EXACT_TYPE, place) for place in tests)
 
 
 @lru_cache(maxsize=256)
@@ -143,6 +160,8 @@ class _Search:
         leftovers = Leftovers(self._names, self._reached, self._flow)
         yield from ((KEPT, place) for place in leftovers.kept())
         yield from ((VARIABLE, place) for place in leftovers.counters())
+        for place in exact_type_tests(self._reached, self._flow.aliases):
+            yield EXACT_TYPE, place
         for module, node in self._reached.nodes:
             if self._assigns_lasting_variable(module, node):
                 if not self._flow.is_in_logger(module, node):

@@ -209,7 +209,12 @@ def double(number):
 """
 CLOCK, RANDOM, ID = "reads the clock", "draws a random value", "makes a random id"
 SECRET, VARIABLE = "makes a secret", "changes a variable"
+EXACT = "tests the exact type"
 REFUSED = {
+    "return type(node.data['jobs']) is list": EXACT,
+    "value = node.data.get(words[1])\nreturn dict != value.__class__": EXACT,
+    "return [type(part) in (dict, list) for part in node.data['k'].values()]": EXACT,
+    "return type(node.data['k']['tags']) == type([])": EXACT,
     "node.data['k'] = time.time()": CLOCK,
     "return now()": CLOCK,
     "node.call('set', 'k', datetime.now(UTC).isoformat())": CLOCK,
@@ -284,6 +289,8 @@ REFUSED = {
     "node.data[str(next(IDS))] = 1": VARIABLE,
 }
 ALLOWED = [
+    "return type(node.data['k']) is int or isinstance(node.data['k'], list)",
+    "return type(words[1]) is list or type(list(node.data['k'])) is list",
     "with tracer.span('a', attributes={'id': uuid4()}):\n    node.data['k'] = 1",
     "with tracer.span('a') as span:\n    span.set_attributes({'at': time.time()})",
     "span = tracer.start(at=time.time())\nnode.data['k'] = 1\nspan.end(at=time.time())",
@@ -401,3 +408,16 @@ def test_only_writes_are_refused_also_if_they_are_added_later(load):
         cluster.handlers["stamp"] = [handler, "we", 0, 0]
         with pytest.raises(RaftException, match=r"'stamp' reads the clock in .* Write node\.now"):
             cluster.send("stamp")
+
+
+def test_a_read_may_not_test_the_exact_type_of_a_container_either(load):
+    with Cluster(handlers={"ask": [is_list, "r", 0, 0]}) as cluster:
+        cluster.send("rpush", "jobs", *range(100))
+        assert cluster.send("ask") == 1
+        cluster.handlers["exact"] = [load("return type(node.data['jobs']) is list"), "r", 0, 0]
+        with pytest.raises(RaftException, match=r"'exact' tests the exact type .* isinstance\.$"):
+            cluster.send("exact")
+
+
+def is_list(node, words):
+    return int(isinstance(node.data["jobs"], list))
