@@ -160,6 +160,7 @@ data[KEY] = VALUE|data.set(KEY, LARGE, keep_expiry=True)|data['dict'] = {'f0': L
 data.set(KEY, VALUE, keep_expiry=False)|del data[KEY]|data.pop(KEY, None)|data.setdefault(KEY, [])
 data.set(KEY, data.pop(KEY), keep_expiry=False)|data.update({KEY: LARGE})|data.popitem()
 node.set_ttl(KEY, node.now() + N)|node.clear_ttl(KEY)|list(data.values())|data['heap'] = LARGE
+data['dict'] = data['dict']|data['list'] += [VALUE]|data.set('dict', data['dict'], keep_expiry=True)
 node.call('rename', KEY, KEY)|node.call('copy', KEY, KEY, 'replace')|node.call('move', KEY, 1)
 node.call('lmove', KEY, KEY, END, END)|node.call('rpush', KEY, RECORD, 'x', 'y', 'z', 'x')
 node.call('hset', KEY, 'f1', RECORD)|node.call('hexpire', KEY, N, 'fields', 2, 'f1', 'x')

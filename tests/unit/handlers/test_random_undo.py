@@ -1,9 +1,10 @@
 """Random handlers over all types, commands and sizes change nothing if they fail."""
 
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 import pytest
 
+from pyraft_fast._store.watches import Watch
 from pyraft_fast.errors import RaftException
 from tests.support.samples import sample
 from tests.support.thresholds import SCANS, draw_thresholds, using
@@ -18,13 +19,13 @@ def attempt(node, handler, lent_whole_max):
     """The handler's answer or error, its outcome, and the data afterwards."""
     before = []
 
-    def observed(node, words):
+    def remembering(node, words):
         before.extend(node.state())  # its entry has removed some expired keys by now
         return handler(node, words)
 
     with using({"lent_whole_max": lent_whole_max}):
         try:
-            answer = node.write(observed)
+            answer = node.write(remembering)
         except (ZeroDivisionError, TypeError, RuntimeError) as error:
             answer = type(error)
             assert node.state() == before
@@ -32,10 +33,24 @@ def attempt(node, handler, lent_whole_max):
     return answer, node.state(), node.store.outcome.take()[0]
 
 
+@contextmanager
+def observed(node, number):
+    """Give a node reasons of its own to follow the keys: a watching client, or a sampled entry."""
+    store = node.store
+    if number % 2:
+        store.watches.add(Watch(1, 1, number), [("dict", "list", "other")[number % 3]], True)
+        yield
+        store.watches.end(Watch(1, 1, number))
+    else:
+        store.tracker.digest.begin()
+        yield
+        store.tracker.digest.end("do", store.data, store.deadlines)
+
+
 @pytest.mark.parametrize("seed", sample(15, range(600)))
 def test_a_failed_handler_changes_nothing_and_a_good_one_the_same_on_all_nodes(seed):
     """One oracle is the state before a failure. Another is a node that saves every container whole,
-    and never runs the handlers that are meant to fail. A third packs nothing."""
+    and never runs the handlers that are meant to fail. A third packs nothing, and is observed."""
     dealer = StepDealer(seed)
     rng = dealer.rng
     with using(draw_thresholds(seed, keep=SCANS)):
@@ -52,7 +67,8 @@ def test_a_failed_handler_changes_nothing_and_a_good_one_the_same_on_all_nodes(s
             fails_at = rng.randint(1, len(steps)) if rng.random() < 0.4 else None
             handler = as_random_handler(steps, number, fails_at)
             found = attempt(packing, handler, lent_whole_max)
-            assert found == attempt(plain, handler, lent_whole_max), steps
+            with observed(plain, number):
+                assert found == attempt(plain, handler, lent_whole_max), steps
             if fails_at is None:
                 assert found[:2] == attempt(whole, handler, WHOLE)[:2], steps
             else:
