@@ -257,6 +257,7 @@ REPAIRS: Final[list[Bug]] = [
             "1 + len(monitor.peers.stuck(others)) <= len(comparer.voters) // 2",
             "False",
         ),
+        ("_server.digests.ties:judge", "if len(silent) >= majority:", "if False:"),
     ),
 ]
 
