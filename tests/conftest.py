@@ -6,6 +6,7 @@ that. The tests need nodes that react to SIGINT.
 
 import gc
 import signal
+import sys
 import threading
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -76,6 +77,21 @@ def pytest_collection() -> Iterator[None]:
         gc.freeze()
         gc.set_threshold(10_000)  # most objects of a test are gone before that many pile up
         gc.enable()
+
+
+def pytest_collection_finish() -> None:
+    """A node searches all of its program's imported modules, so unlist the files of tests."""
+    for name in list(sys.modules):
+        if name.startswith("tests.") and name.rpartition(".")[2].startswith("test_"):
+            del sys.modules[name]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def imported_file(request: pytest.FixtureRequest) -> Iterator[None]:
+    """List a file of tests among the imported modules while its tests run."""
+    sys.modules[request.module.__name__] = request.module
+    yield
+    del sys.modules[request.module.__name__]
 
 
 @pytest.fixture(scope="module", autouse=True)
