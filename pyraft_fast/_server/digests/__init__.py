@@ -22,11 +22,11 @@ Terms
 What digests miss
 -----------------
 - Replies, reads, and the order in which new keys were added.
-- A handler's change inside a stored container, if that has over a million values, if the change is
-  in the middle of a text over 16 KiB, if the handler loops over more than 4,096 keys, or if it has
-  kept the container from an earlier command. A value assigned to a key is always compared in full.
-- A change inside a large container just before all nodes restart, or while 100,000 other keys wait
-  for their check. It is compared when a write handler next fetches that key.
+- Below level 12, which has the journal: a handler's change inside a stored container, if that has
+  over a million values, if the change is in the middle of a text over 16 KiB, if the handler loops
+  over more than 4,096 keys, or if it has kept the container from an earlier command.
+- Also below level 12: a change inside a large container just before all nodes restart, or while
+  100,000 other keys wait for their check. It is compared when a handler next fetches that key.
 - A wrong result of a built-in write, unless its entry is sampled. Even then, only the length and
   the ends of a large value are compared.
 - In a cluster of one node, a different replay of the last 0.1 seconds before a power cut, or of

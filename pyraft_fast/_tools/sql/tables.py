@@ -118,7 +118,7 @@ def _tables_of(machine: StoredMachine, shows_secrets: bool) -> Iterator[Table]:
 def _refuse(machine: str) -> Iterator[Any]:
     raise RaftException(
         f"these data are from below level 12, and do not say which fields of {machine} are secret: "
-        "send RAFT.UPGRADE to the cluster, or pass --show-secrets"
+        "pass --show-secrets, or use data from after RAFT.UPGRADE"
     )
 
 
