@@ -126,6 +126,7 @@ def main() -> int:
     parser.add_argument(
         "--diverges", action="store_true", help="end every short run with another result"
     )
+    parser.add_argument("--seconds", type=float, default=Options().seconds, help="of faults")
     arguments = parser.parse_args()
     kinds = None if arguments.kinds is None else tuple(filter(None, arguments.kinds.split(",")))
     if not set(kinds or ()) <= KINDS.keys():
@@ -135,7 +136,9 @@ def main() -> int:
         parser.error(f"--features takes some of {','.join(features.FEATURES)}")
     is_drawn = names is None and kinds is None and not arguments.diverges
     chosen = None if is_drawn else tuple(filter(None, names or ()))
-    options = Options(kinds=kinds, diverges=arguments.diverges, features=chosen)
+    options = Options(
+        seconds=arguments.seconds, kinds=kinds, diverges=arguments.diverges, features=chosen
+    )
     if arguments.replay is not None:
         return replay(arguments.replay, options)
     return soak(arguments.first, arguments.seeds, arguments.jobs, arguments.keep_going, options)

@@ -33,6 +33,7 @@ ERRORS: Final = (
     "TOOLATE",
     "DUPLICATE",
     "ERR shelf.boxes",  # a repair is refused
+    "ERR a repair needs level 12",
     "ERR office.claim cannot index",
     "WRONGPASS",
     "NOPERM",

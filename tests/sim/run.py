@@ -75,6 +75,7 @@ class Violation(AssertionError):
         tail = "\n".join(trace)
         kinds = "" if options.kinds is None else f" --kinds {','.join(options.kinds) or ','}"
         kinds += " --diverges" if options.diverges else ""
+        kinds += f" --seconds {options.seconds}" if options.seconds != Options().seconds else ""
         if options.features is not None:
             kinds += f" --features '{','.join(options.features)}'"
         super().__init__(
