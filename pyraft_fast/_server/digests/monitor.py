@@ -195,10 +195,12 @@ class DivergenceMonitor:
                 self.search.begin(nid, differing[nid])
             self._warned = set(differing)
             self._on_difference()
-        elif self._warned or self.search.index:
-            self._warned.clear()
-            self.search.clear()
+        else:
+            # We may have testified about a difference that we never warned of, during a stall.
             self.confirmations.end_tie()
+            if self._warned or self.search.index:
+                self._warned.clear()
+                self.search.clear()
         self._release_if_confirmed()
         self.confirmations.release()
 

@@ -148,3 +148,13 @@ def test_a_node_that_has_testified_confirms_nothing(node: FakeNode) -> None:
         receive(node, "2", report(node, until=1))
         assert is_silent(node, client)
         assert sent_to(node, "2")[-1].excluded == ("2", "3")
+
+
+def test_a_testimony_ends_even_if_its_difference_was_never_logged(node: FakeNode) -> None:
+    """A stalled node learns of a difference in silence, and testifies when it goes on."""
+    node.in_loop(service(node).replica.checks.monitor.confirmations.testify)
+    with node.client() as client:
+        client.send("stamp")
+        await_held(node, 1)
+        receive(node, "2", report(node))
+        assert client.reply() == 1
