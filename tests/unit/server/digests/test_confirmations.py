@@ -144,6 +144,7 @@ def test_a_node_that_has_testified_confirms_nothing(node: FakeNode) -> None:
     with node.client() as client:
         client.send("stamp")
         await_held(node, 1)
+        receive(node, "3", report(node, sampled=Sum(0, 1)))
         node.in_loop(service(node).replica.checks.monitor.confirmations.testify)
         receive(node, "2", report(node, until=1))
         assert is_silent(node, client)
