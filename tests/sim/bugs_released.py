@@ -154,7 +154,7 @@ RELEASED: Final[list[Bug]] = [
             "False and",
         ),
         seeds=8,
-        first_seed=53,
+        first_seed=64,
     ),
     bug(
         "staging-copy-joins-production",
