@@ -153,7 +153,15 @@ class Connection:
         def connect() -> socket.socket:
             assert self.node.process.poll() is None, f"the node has exited:\n{self.node.text()}"
             address = LOOPBACK, self.node.port + 2 * self.group
-            return socket.create_connection(address, WAIT_SECONDS)
+            with contextlib.ExitStack() as stack:
+                connection = stack.enter_context(socket.create_connection(address, WAIT_SECONDS))
+                # A killed node's port may still take a connection, which is then reset.
+                connection.sendall(b"PING\r\n")
+                with connection.makefile("rb") as replies:
+                    if not replies.readline():
+                        raise ConnectionResetError
+                stack.pop_all()
+            return connection
 
         if self.group not in self._streams:
             with eventually(connect, what=self.node.text) as connection:

@@ -45,8 +45,8 @@ def crowd_out(node, key: raft.Key):
         del node.data[f"{key}:{number}"]
 
 @raft.write_handler
-def differ(node, key: raft.Key, n: int):
-    part(node.data[key], n)["items"] = [node.nid]
+def differ(node, key: raft.Key, n: int, odd: str):
+    part(node.data[key], n)["items"] = [node.nid == odd]
 
 @raft.write_handler
 def forward(node, key: raft.Key, *words: bytes):
@@ -56,11 +56,7 @@ def forward(node, key: raft.Key, *words: bytes):
 def show(node, *keys: raft.Key):
     return [ascii(node.data[key]) for key in keys]
 
-@raft.read_handler
-def is_checked(node, key: raft.Key):
-    return int(key not in node.store.tracker.stored.unchecked)
-
-HANDLERS = [create, share, add_item, crowd_out, differ, forward, show, is_checked]
+HANDLERS = [create, share, add_item, crowd_out, differ, forward, show]
 '''
 HANDLER = """
 @raft.write_handler

@@ -83,7 +83,6 @@ class Workload:
             for collection in self.collections:
                 for _ in range(8 if collection.kind == "list" else 2):
                     self.send(client, collection.changes())
-            eventually(lambda: client.execute_command("is_checked", LARGE))
 
     def change_records(self, client):
         rng = self.rng
@@ -96,7 +95,6 @@ class Workload:
             self.share(client, *(key for key in RECORDS if RECORDS[key] == count))
         if self.is_long:
             self.share(client, LARGE, LARGE)
-            eventually(lambda: client.execute_command("is_checked", LARGE))
 
     def share(self, client, one, other):
         number = self.rng.randrange(1000)
@@ -159,7 +157,7 @@ def repair_twice(cluster):
 
     ask("create", key, 200)
     for count in (1, 2):
-        ask("differ", key, 100 + count)
+        ask("differ", key, 100 + count, cluster.follower().nid)
         eventually(lambda count=count: repairs() == {count}, REPAIR_SECONDS, f"repair {count}")
         cluster.wait_ready()
     ask("del", key)
@@ -180,9 +178,7 @@ def test_data_stay_exact(tmp_path, monkeypatch, redis_client, seed, is_long, is_
     rng = random.Random(seed)
     path, size = tmp_path / "program.py", 3 if is_long else 1
     path.write_text(draw_program(rng))
-    # A larger record's shared parts are copied a second later, and only LARGE waits for that.
-    kept = "record_length_max", "record_values_max"
-    lowered = draw_thresholds(seed, kept) if is_lowered else {}
+    lowered = draw_thresholds(seed) if is_lowered else {}
     launcher = tmp_path / "launcher.py"
     launcher.write_text(as_source(lowered) + LAUNCHER)
     program = [str(launcher)]

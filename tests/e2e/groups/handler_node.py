@@ -84,6 +84,7 @@ def take(node, queue: raft.Key):
     return node.call("lpop", queue) or Wait([queue], 30, takes=True)
 
 
+@raft.callers_database
 @may_wait
 @raft.read_handler
 def wait_for(node, key: raft.Key, other: str):
