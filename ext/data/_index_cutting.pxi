@@ -224,7 +224,7 @@ cdef bytes joined(bint has_none, Text prefix, bytes end, Text summand):
 def with_summand(bytes entry not None, str summand not None, /):
     """An entry with the text of a number at its end."""
     text = summand.encode("ascii")
-    return joined(False, Text(NULL, 0), entry, text_of(text))
+    return joined(False, text_of(b""), entry, text_of(text))
 
 
 cdef inline Text characters_of(str name) noexcept:
