@@ -93,7 +93,7 @@ cdef int add_containers(list values, object holder) except -1:
 
 
 cdef object override_of(object method, object name, object container):
-    """What to call in place of a method of `dict` or `list`, or None."""
+    """Return the function to call in place of a method of `dict` or `list`, or None."""
     kind = type(container)
     found = getattr(kind, name, method)
     if found is method or not isinstance(container, method.__objclass__):
