@@ -24,16 +24,15 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.data_view import DataView
-from pyraft_fast._commands.sources.determinism import refusal_of
 from pyraft_fast._commands.sources.lazy_imports import load_lazy_imports
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
 from pyraft_fast._node.never_started import NEVER_STARTED, cancel_reminder
+from pyraft_fast._node.refusals import handler_refusals
 from pyraft_fast._output.development import check_dev_folder, is_under_dev, report_sources
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._server.clients.features.connection_commands import refuse_hidden
 from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, importing, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
@@ -332,11 +331,10 @@ class Lifecycle(DataView):
 
     def _check_program(self) -> None:
         """Raise StartError for a mistake in a handler or a machine that would harm data."""
-        specs = [spec for worker in self.worker_map.values() for spec in worker.table.own_specs()]
-        if refusal := refusal_of(specs) or refusal_of_machines(self.machines):
+        tables = {offset: worker.table for offset, worker in self.worker_map.items()}
+        lines = handler_refusals(tables, is_drill=self.settings.drill)
+        if refusal := "\n".join(lines) or refusal_of_machines(self.machines):
             raise StartError(refusal)
-        if not self.settings.drill:  # a drill can still replay a log that has calls of it
-            refuse_hidden(self.worker_map[0].table.own_specs())
 
     def _write_first_snapshot(self) -> None:
         """Store a new cluster's backup or initial values, if it has any. Raises StartError."""

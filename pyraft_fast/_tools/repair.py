@@ -167,8 +167,9 @@ class Repair:
         described, field = self._types_in(source), self._stored_name
         if TABLE in described.schema[field]:
             return source.items_of(field)
-        # A value that is no bytes is no dict either, and the node then refuses its type.
-        whole = stored if isinstance(stored := source.value_of(field), bytes) else encode({})
+        whole = source.value_of(field)
+        if not isinstance(whole, bytes):  # then it is no dict either, and the node refuses its type
+            whole = encode({})
         reply = self._ask(Plan(Action.COPY, [], described, whole=whole))
         items: dict[str, Any] = decode(b64decode(reply["split"]))
         return items

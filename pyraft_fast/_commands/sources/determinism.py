@@ -2,6 +2,8 @@
 
 `calls` gives the code that the handler runs, and `flow` says whether a value in it matters. This is
 no proof of the opposite: `_server.digests` notices the handlers that differ in other ways.
+
+A read handler can make only one of these mistakes, which is to test a stored value's exact type.
 """
 
 import ast
@@ -128,9 +130,7 @@ def mistakes_in(handler: Callable[..., object]) -> tuple[str, ...]:
 def mistakes_in_read(handler: Callable[..., object]) -> tuple[str, ...]:
     """The same for a handler that only one node runs, and that may therefore read the clock."""
     names = names_for(handler).full
-    reached = Reached(names, *code_of(names, handler))
-    tests = exact_type_tests(reached, Aliases(names, reached))
-    return described((EXACT_TYPE, place) for place in tests)
+    return _mistakes_of_read(names, *code_of(names, handler))
 
 
 @lru_cache(maxsize=256)
@@ -138,6 +138,15 @@ def _mistakes(
     names: Names, functions: tuple[Place, ...], owners: tuple[Place, ...]
 ) -> tuple[str, ...]:
     return described(_Search(names, Reached(names, functions, owners)).mistakes())
+
+
+@lru_cache(maxsize=256)
+def _mistakes_of_read(
+    names: Names, functions: tuple[Place, ...], owners: tuple[Place, ...]
+) -> tuple[str, ...]:
+    reached = Reached(names, functions, owners)
+    tests = exact_type_tests(reached, Aliases(names, reached))
+    return described((EXACT_TYPE, place) for place in tests)
 
 
 def described(mistakes: Iterable[tuple[Mistake, Place]]) -> tuple[str, ...]:

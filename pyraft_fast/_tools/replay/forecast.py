@@ -14,18 +14,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, cast
 
-from pyraft_fast._commands.sources.determinism import refusal_of
-from pyraft_fast._commands.table import Table
 from pyraft_fast._commands.upgrades import raise_old_level
 from pyraft_fast._output.redaction import without_message
-from pyraft_fast._server.clients.features.connection_commands import refuse_hidden
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast._server.upgrades.programs import Definitions
 from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.machine_plan import MachinePlan
 from pyraft_fast._tools.replay.progress import Progress, counted, ignored
-from pyraft_fast.errors import CommandError, StartError
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -84,20 +81,6 @@ def forecast(
         "warnings": warnings + found["warnings"],
         "refused": refused + found["refused"],
     }
-
-
-def handler_refusals(tables: Mapping[int, Table]) -> list[str]:
-    """The mistakes in handlers with which no node would start. A replay lets them pass.
-
-    `tables` has each worker's handlers, by the offset of its port.
-    """
-    specs = [spec for table in tables.values() for spec in table.own_specs()]
-    lines = refusal_of(specs).splitlines()
-    try:
-        refuse_hidden(tables[0].own_specs())
-    except StartError as error:
-        lines.append(str(error))
-    return lines
 
 
 def machine_forecast(

@@ -29,6 +29,7 @@ from typing import Any, Final, NoReturn, TypedDict
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._native._entry import header
+from pyraft_fast._node.refusals import handler_refusals
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
@@ -43,7 +44,7 @@ from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._tools.replay.differences import held_by
-from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast, handler_refusals
+from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.outcome_check import ReplayCheck
 from pyraft_fast._tools.replay.states import blocks, store_checksums

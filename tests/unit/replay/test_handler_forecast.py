@@ -5,8 +5,9 @@ import time
 import pytest
 
 from pyraft_fast import Node
+from pyraft_fast._node.refusals import handler_refusals
 from pyraft_fast._store.agreement import HandlerVersion
-from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast, handler_refusals
+from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from tests.unit.machines.bench import Bench, machine
 
 RUNNING = HandlerVersion(1, 7, False, 7, (), 7, 7)

@@ -10,7 +10,7 @@ the key "quit_after_send" sends its value, and then closes the connection.
 Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -43,7 +43,7 @@ from pyraft_fast._server.clients.features.group_links import COMMANDS as LINKS
 from pyraft_fast._server.clients.features.transactions import Transaction
 from pyraft_fast._store.targets import NOWHERE, database_of
 from pyraft_fast._store.words import Reply, integer
-from pyraft_fast.errors import CommandError, ConfigError, RaftException, StartError
+from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
 from pyraft_fast.read_level import parse_level
@@ -606,12 +606,12 @@ CLIENT_HELP: Final = (
 )
 
 
-def refuse_hidden(specs: Iterable[CommandSpec]) -> None:
-    """Raise StartError for a program's handler that a connection command would hide."""
+def hidden_handlers(specs: Iterable[CommandSpec]) -> Iterator[str]:
+    """A refusal for each of a program's handlers that a connection command would hide."""
     for spec in specs:
         ours = COMMANDS.get(spec.name)
         if ours is not None and not (ours.gives_way or spec.is_wrapper):
-            raise StartError(
+            yield (
                 f"clients cannot call the handler {spec.name!r}, because the node answers "
                 f"{spec.name.upper()} itself; remove the handler, or give it another name"
             )
