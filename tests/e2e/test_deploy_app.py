@@ -198,7 +198,7 @@ def test_no_request_fails_in_a_release_a_correction_and_a_rollback(site: Balance
     with bookings_succeed(site):
         for host in HOSTS:
             assert site.run(block("switch.sh 2"), host).split()[-1] == "ok"
-        assert site.run("redis-cli -p 5010 seats.pass_on a1 ann ann") == "1"
+        assert site.run("redis-cli -p 5010 seats.pass_on a1 ann ann") == "1\n"
         site.follow(block("repair set", "console"))
         for host in HOSTS:
             site.run(block("switch.sh 1"), host)

@@ -210,9 +210,9 @@ def test_the_shim_fails_and_slows_syncs(shimmed: tuple[Node, Shim]) -> None:
 
 def test_the_shim_tears_a_write_at_a_sector(shimmed: tuple[Node, Shim]) -> None:
     node, shim = shimmed
-    program = "fd = os.open('a.log', os.O_CREAT | os.O_RDWR)\n"
+    program = "fd = os.open('a.wal', os.O_CREAT | os.O_RDWR)\n"
     program += "os.pwrite(fd, b'x' * 100, 0)\nos.pwrite(fd, b'y' * 1000, 400)\nprint('alive')"
     shim.set(Knob.TEAR, 1)
     assert run(node, program).returncode == -9
     assert shim.get(Knob.TEAR) == TORN
-    assert (node.folder / "a.log").stat().st_size == 512
+    assert (node.folder / "a.wal").stat().st_size == 512
