@@ -151,7 +151,9 @@ class Evolution:
         if moved := set(map(last_name, added)) & set(map(last_name, gone)):
             path = f"{where}.{min(moved)}"
             problem = f"{path} is stored at another position"
-            self.losses.append(Loss(Cause.REINTERPRETED, path, problem, "move it back"))
+            # If a field before it was removed, it has no place to go back to.
+            advice = "move it back" if moved == set(map(last_name, gone)) else ""
+            self.losses.append(Loss(Cause.REINTERPRETED, path, problem, advice))
             return
 
         heirs = set()

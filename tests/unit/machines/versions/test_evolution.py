@@ -631,6 +631,7 @@ PAIR = [("x", int), ("y", int)]
     ("old", "new", "message"),
     [
         (NamedTuple("P", PAIR), NamedTuple("P", PAIR[::-1]), "move it back"),
+        (NamedTuple("P", PAIR), NamedTuple("P", PAIR[1:]), "position. Undo the change"),
         (*(make_dataclass("P", PAIR[:count], frozen=True) for count in (2, 1)), "elements apart"),
     ],
 )
