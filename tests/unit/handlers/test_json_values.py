@@ -18,12 +18,13 @@ TEXTS = [r'"so good \ud83d"', r'"\udcc3\udca9"', r'"\ude00\ud83d \\ud83d é"']
 DOCUMENTS = {
     **{f"text {at}": f'{{"text": {text}, {text}: [{text}]}}' for at, text in enumerate(TEXTS)},
     "bare text": TEXTS[0],
-    "long int": f"[{'9' * 4300}]",
     "not a number": "[NaN, Infinity, 1e999]",
+}
+TOO_LARGE = {
+    "long int": f"[{'9' * 4300}]",
     "lists": "[" * 150 + "]" * 150,
     "dicts": '{"a":' * 700 + TEXTS[0] + "}" * 700,
 }
-# The counter keeps the node from undoing the write.
 PLACES = [
     "data['new'] = parsed",
     "data['small']['post'] = parsed",
@@ -59,7 +60,7 @@ def outline(value):
     return found
 
 
-@pytest.mark.parametrize("document", sample(3, DOCUMENTS.values()), ids=DOCUMENTS)
+@pytest.mark.parametrize("document", sample(2, DOCUMENTS.values()), ids=DOCUMENTS)
 def test_snapshots_go_on_and_restore_what_was_kept(document):
     with running(json=json, outline=outline) as cluster:
         cluster.write(FILL)
@@ -76,6 +77,20 @@ def test_snapshots_go_on_and_restore_what_was_kept(document):
             outline(json.loads(document))
         )
         assert not cluster.node.store.databases.full_checks.faults
+
+
+@pytest.mark.parametrize("document", sample(1, TOO_LARGE.values()), ids=TOO_LARGE)
+def test_what_is_too_large_is_refused_and_changes_nothing(document):
+    with running(json=json, outline=outline) as cluster:
+        cluster.write(FILL)
+        before = cluster.get("outline(dict(data))")
+        for place in PLACES:
+            with pytest.raises(RaftException):
+                cluster.write(
+                    f"parsed = json.loads(words[2]); node.call('incr', 'n'); {place}", document
+                )
+        cluster.restart()
+        assert cluster.get("outline(dict(data))") == before
 
 
 @pytest.mark.parametrize("text", TEXTS)

@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Callable
 from contextlib import nullcontext
+from itertools import takewhile
 from types import SimpleNamespace
 from typing import Any
 
@@ -93,18 +94,22 @@ class Flight:
 
     def __init__(self, bench: Bench) -> None:
         self.executor = bench.versions.executor
-        self.sent: deque[tuple[list[Any], Any]] = deque()
+        self.sent: deque[tuple[list[Any], Any, int]] = deque()  # words, result and `until_ms`
 
     def compute(self, words: list[Any]) -> Any:
-        self.executor.begin([[result.changes] for _, result in self.sent if result.changes])
+        self.executor.begin([[result.changes] for _, result, _ in self.sent if result.changes])
         result = self.executor.run(words, _raise)
-        self.executor.end()
-        self.sent.append((words, result))
+        _, until_ms = self.executor.end()
+        self.sent.append((words, result, until_ms))
         return result.answer
+
+    def drop_stale(self, log_ms: int) -> None:
+        """As a node does, drop the first result that has outlived an item, and those after it."""
+        self.sent = deque(takewhile(lambda sent: not 0 < sent[2] <= log_ms, self.sent))
 
     def apply(self, count: int) -> None:
         for _ in range(min(count, len(self.sent))):
-            words, result = self.sent.popleft()
+            words, result, _ = self.sent.popleft()
             self.executor.apply(words, unpack_result(result.data))
 
 

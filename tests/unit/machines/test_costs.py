@@ -103,7 +103,10 @@ WRITES: dict[str, Step] = {
     "in place": lambda m, key: setattr(m.by_number.get(key), "number", key + 10**6),
     "in a list": lambda m, key: m.rows[key].tags.append(7),
     "in a property": lambda m, key: setattr(m.others[key], "number", key + 10**6),
-    "numbers": lambda m, key: m.numbers.update({key: -key, key + 10**6: key}),
+    "numbers": lambda m, key: (
+        m.numbers.set(key, -key, keep_expiry=False),
+        m.numbers.update({key + 10**6: key}),
+    ),
     "setdefault": lambda m, key: m.rows.setdefault(key + 10**6, row(key + 10**6)),
     "pop": lambda m, key: m.rows.pop(key),
     "popitem": lambda m, key: m.rows.popitem(),

@@ -103,6 +103,7 @@ def test_sums_are_those_of_a_loop_over_the_dict(seed: int) -> None:
         if turn % 15 == 14:
             flight = Flight(bench := Bench(Billing, before=bench))
         rng.choice([bench.store.begin, bench.store.begin_read])(turn * 500)
+        flight.drop_stale(bench.store.entry_ms)
         flight.compute(["billing.play", rng.randrange(10**6), rng.choice([1, 10, 100])])
         if rng.random() < 0.1:
             flight.sent.pop()

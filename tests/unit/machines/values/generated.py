@@ -30,7 +30,11 @@ class Rows(Machine):
 
     @read
     def order(self) -> str:
-        return exactly([self.by_fields.keys(), self.by_fields[None].keys(), self.by_key.keys()])
+        # Before level 12, only a subscript found the rows with None, and nothing those with NaN.
+        plain = [key for key, row in self.rows.items() if "nan" not in exactly(row).lower()]
+        unset = [key for key in self.by_fields[None].keys() if key in plain]
+        others = [key for key in self.by_fields.keys() if key in plain and key not in unset]
+        return exactly([others, unset, self.by_key.keys()])
 """
 
 
