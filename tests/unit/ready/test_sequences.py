@@ -21,7 +21,7 @@ VALUES = {
     "version": st.integers(0, 5), "after": st.integers(0, 3),
     "delay": st.just(0.0) | SECONDS, "count": st.integers(1, 3), "bodies": st.lists(NAMES),
     "jobs": st.lists(st.tuples(st.integers(1, 3), st.integers(0, 2))),
-    "expected": st.none() | st.integers(0, 3),
+    "expected": st.none() | st.integers(0, 3), "move": st.booleans(),
 }  # fmt: skip
 
 

@@ -230,7 +230,7 @@ class Plain:
         if m.a is m.b:
             raise CommandError("two fields cannot be the same dict")
         for name, index in self._indexes.items():
-            fields = [entry[0] for entry in vars(m).pop(name).entries() if all(entry[0])]
+            fields = [at for at, _ in vars(m).pop(name).entries() if all(at) and NAN not in at]
             if index.unique and len(set(fields)) < len(fields):
                 raise Duplicate(name)
         self._state = m
