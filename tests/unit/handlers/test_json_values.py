@@ -134,6 +134,6 @@ def test_level_10_neither_writes_nor_reads_the_new_forms():
         with pytest.raises(StorageError, match="unknown tag"):
             thaw(code, plain)
         with pytest.raises(CommandError, match="nested"):
-            freeze(json.loads(DOCUMENTS["lists"]))
+            freeze(json.loads(TOO_LARGE["lists"]))
     finally:
         end_entry()
