@@ -30,7 +30,6 @@ from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
 from pyraft_fast._node.never_started import NEVER_STARTED, cancel_reminder
-from pyraft_fast._node.refusals import handler_refusals
 from pyraft_fast._output.development import check_dev_folder, is_under_dev, report_sources
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.cluster.roles import LETTERS
@@ -45,6 +44,7 @@ from pyraft_fast._server.process.exits import (
     print_error,
 )
 from pyraft_fast._server.process.first_data import keep_first_data
+from pyraft_fast._server.process.refusals import handler_refusals
 from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
 from pyraft_fast._server.process.web_server import end_master

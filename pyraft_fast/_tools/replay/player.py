@@ -29,13 +29,13 @@ from typing import Any, Final, NoReturn, TypedDict
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._native._entry import header
-from pyraft_fast._node.refusals import handler_refusals
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.refusals import handler_refusals
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.snapshots.loader import load_in_steps
 from pyraft_fast._server.upgrades.programs import CannotApply, Functions

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from pyraft_fast import Node
-from pyraft_fast._node.refusals import handler_refusals
+from pyraft_fast._server.process.refusals import handler_refusals
 from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from tests.unit.machines.bench import Bench, machine
