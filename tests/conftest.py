@@ -166,6 +166,18 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = kept
     ranks = {name: rank for rank, name in enumerate(LONGEST)}
     items.sort(key=lambda item: ranks.get(item.nodeid.partition("::")[0], len(LONGEST)))
+    if not IS_LONG:
+        spread_process_tests(items)
+
+
+def spread_process_tests(items: list[pytest.Item]) -> None:
+    """Tests on real processes mostly wait, and would leave cores idle if they ran side by side."""
+    files = dict.fromkeys(item.path for item in items)
+    waiting = [path for path in files if str(path).startswith(PROCESS_TESTS)]
+    busy = [path for path in files if path not in waiting]
+    places = {path: at / len(busy) for at, path in enumerate(busy)}
+    places |= {path: 0.9 * at / len(waiting) for at, path in enumerate(waiting)}  # none at the end
+    items.sort(key=lambda item: places[item.path])
 
 
 def without_surrogates(data: Any) -> Any:

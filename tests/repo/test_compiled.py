@@ -24,7 +24,7 @@ SOURCES: Final = [ROOT / module.source for module in read_modules() if module.co
 TYPED: Final = sorted(  # one per Cython module
     path for path in (ROOT / "pyraft_fast").rglob("*.pxd") if path.parent.name != "_native"
 )
-SEEDS: Final = 40 if IS_LONG else 2
+SEEDS: Final = 40 if IS_LONG else 1
 
 
 def run(*words: str, **more: str) -> subprocess.CompletedProcess[str]:

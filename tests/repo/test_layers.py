@@ -258,6 +258,7 @@ def test_machines_meet_old_levels_in_one_place() -> None:
     assert level_users == {"machines._state.rules", "machines._state.transaction"}
 
 
+@pytest.mark.long
 def test_the_keyspaces_dict_translates_without_the_checks(tmp_path: Path) -> None:
     text = (ROOT / "ext/keyspace/_keyspace.pyx").read_text().partition("\n# The checks\n")[0]
     assert all(path.name in text for path in ROOT.glob("ext/keyspace/*.pxi"))

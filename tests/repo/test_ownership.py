@@ -7,6 +7,8 @@ import sys
 import tomllib
 from pathlib import Path
 
+import pytest
+
 from tests import ROOT
 from tests.support.sources import PACKAGE, PYTHON, nodes_of, tree_of
 
@@ -75,6 +77,7 @@ def names_in(definition: ast.ClassDef) -> set[str]:
     }
 
 
+@pytest.mark.long  # it parses the whole package
 def test_every_exception_names_a_field_that_is_assigned_from_outside() -> None:
     plugin = runpy.run_path(str(ROOT / PLUGIN))
     assigned = {

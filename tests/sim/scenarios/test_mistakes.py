@@ -117,7 +117,7 @@ def speechless():
     raise Speechless
 
 
-@pytest.mark.parametrize("place", ["converter", "migrate"])
+@pytest.mark.parametrize("place", sample(1, ["converter", "migrate"]))
 @pytest.mark.parametrize("mistake", sample(1, [sys.exit, lambda: "x" * 10**15, speechless, crash]))
 def test_a_migration_that_fails_in_any_way_leaves_the_old_version_serving(
     monkeypatch, place, mistake

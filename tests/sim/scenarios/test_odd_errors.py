@@ -93,7 +93,7 @@ def prepare(node: RaftNode) -> None:
     node.worker.handler.update(put=[handler, "we", 1, 1], peek=[handler, "r", 1, 1])
 
 
-@pytest.mark.parametrize("kind", sample(5, reversed(ERRORS)))
+@pytest.mark.parametrize("kind", sample(3, reversed(ERRORS)))
 def test_an_odd_exception_is_only_an_error(kind: str) -> None:
     with Cluster(machines=[Kennel], prepare=prepare) as cluster:
         for node in (cluster.leader(), cluster.follower()):

@@ -8,6 +8,7 @@ from pyraft_fast import RaftNode
 from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.repairs import RESUME
 from tests.sim.cluster import Cluster, Node
+from tests.support.samples import sample
 
 ODD: set[str] = set()  # the nodes on which the next call has another result
 
@@ -40,7 +41,7 @@ def differ(cluster: Cluster, node: Node, name: str) -> list[str]:
     return repairs(leader)["commands_suspended"]
 
 
-@pytest.mark.parametrize("second", [0, 1])
+@pytest.mark.parametrize("second", sample(1, [0, 1]))
 def test_a_handler_is_suspended_when_it_differs_again(second: int) -> None:
     with Cluster(prepare=prepare) as cluster:
         nodes = cluster.followers()

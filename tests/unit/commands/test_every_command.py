@@ -15,6 +15,7 @@ from pyraft_fast._native._resp import encode
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.words import text
 from pyraft_fast._tools.bench.sweep_rows import FAMILIES, PAYLOAD, Family, command_names, request
+from tests.support.samples import sample
 from tests.support.thresholds import using
 from tests.support.work import bytes_allocated, lines_run
 from tests.unit.commands.fake_node import at_level
@@ -93,7 +94,7 @@ def too_steep(family: Family) -> list[str]:
 
 @pytest.mark.from_source
 @pytest.mark.allocations
-@pytest.mark.parametrize("name", FAMILIES)
+@pytest.mark.parametrize("name", sample(8, FAMILIES))
 def test_no_command_grows_faster_than_documented(name: str) -> None:
     assert too_steep(FAMILIES[name]) == []
 

@@ -33,7 +33,7 @@ def spoil(node, words):
             item.clear()
 
 
-@pytest.mark.parametrize("seed", sample(6, range(200)))
+@pytest.mark.parametrize("seed", sample(3, range(200)))
 def test_handlers_agree_with_plain_python(seed):
     """The oracle is `PlainNode`, which runs the same generated handlers on plain Python objects.
     The answers and the contents must be equal."""

@@ -47,7 +47,7 @@ def observed(node, number):
         store.tracker.digest.end("do", store.data, store.deadlines)
 
 
-@pytest.mark.parametrize("seed", sample(15, range(600)))
+@pytest.mark.parametrize("seed", sample(8, range(600)))
 def test_a_failed_handler_changes_nothing_and_a_good_one_the_same_on_all_nodes(seed):
     """One oracle is the state before a failure. Another is a node that saves every container whole,
     and never runs the handlers that are meant to fail. A third packs nothing, and is observed."""

@@ -95,7 +95,7 @@ def test_an_index_has_the_new_keys_of_a_dict_that_was_assigned(before: list[str]
     play(source, [("write", before), ("write", [assign, queries])])
 
 
-@pytest.mark.parametrize("leader", [1, 2])
+@pytest.mark.parametrize("leader", sample(1, [1, 2]))
 def test_a_rollout_gives_the_newer_result_only_because_newer_code_runs(leader, monkeypatch) -> None:
     record = "@dataclass\nclass Seat:\n    guest: str\n    #2 added: int = 0\n"
     source = program(value="Seat", classes=record)

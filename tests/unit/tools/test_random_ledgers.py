@@ -17,6 +17,7 @@ from pyraft_fast._tools.sql import tables
 from pyraft_fast.errors import CommandError, HandlerError
 from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.testing import Cluster
+from tests.support.samples import sample
 from tests.unit.machines.bench import Bench
 from tests.unit.tools.copies import ask, backup, repair, rows, stored
 
@@ -156,7 +157,7 @@ class Model:
         )
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_sql_and_repairs_agree_with_a_dict(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tables, "BATCH_ROWS", 3)
     with Cluster(Ledger) as cluster:

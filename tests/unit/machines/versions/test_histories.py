@@ -165,7 +165,7 @@ def test_values_keep_their_meaning_through_any_history(first: int) -> None:
     assert sum(map(play, range(first, first + 5))) > 100
 
 
-@pytest.mark.parametrize("seed", sample(2, range(40)))
+@pytest.mark.parametrize("seed", sample(1, range(40)))
 def test_a_caller_of_the_release_before_is_understood_or_refused(seed: int) -> None:
     """A caller sends an enum's member by its number in the previous release. If the upgrade was
     accepted, that number must still mean the same member."""

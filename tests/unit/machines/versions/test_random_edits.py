@@ -360,7 +360,7 @@ def play(seed):
     return outcomes
 
 
-@pytest.mark.parametrize("first", sample(2, range(0, 500, 4)))
+@pytest.mark.parametrize("first", sample(1, range(0, 500, 4)))
 def test_a_release_that_passes_keeps_the_meaning_of_each_value_or_lists_it(first):
     outcomes = sum(map(play, range(first, first + 4)), Counter())
     assert min(outcomes["passed"], outcomes["refused"]) > 2

@@ -13,6 +13,7 @@ from pyraft_fast._store.types import Pairs, RedisList, RedisSet, SortedSet, Tree
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
+from tests.support.samples import sample
 from tests.unit.server.fake import FakeNode, eventually, first_level_log, running
 
 
@@ -50,7 +51,7 @@ def ask(node: FakeNode, *words: Any) -> Any:
 
 
 @pytest.mark.parametrize("name", ["change", "look", "local", "later", "wrapped"])
-@pytest.mark.parametrize("digests", ["sampled", "all"])
+@pytest.mark.parametrize("digests", sample(1, ["sampled", "all"]))
 def test_an_answer_can_be_changed_without_harm(tmp_path: Path, name: str, digests: str) -> None:
     with running(tmp_path, digests=digests) as node:
         node.worker.handler.update(HANDLERS)

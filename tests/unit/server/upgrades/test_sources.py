@@ -165,7 +165,7 @@ def handler_version_of(tmp_path, monkeypatch):
     return handler_version_of
 
 
-@pytest.mark.parametrize("style", sample(30, PROGRAMS))
+@pytest.mark.parametrize("style", sample(12, PROGRAMS))
 def test_an_edit_counts_if_it_may_matter(handler_version_of, caplog, style):
     program = PROGRAMS[style]
     before = handler_version_of(program)
