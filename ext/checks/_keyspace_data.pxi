@@ -299,6 +299,17 @@ cdef class Keyspace(PackedDict):
         if self.tracker.is_recording():
             self.tracker.note_write(key)
 
+    def reshape(self, key, value, /):
+        """Like `keep`, for another form of a container that a command has fetched for update.
+
+        Another node may have that form already. So this must not count as a change in a run, whose
+        real changes may yet be taken back.
+        """
+        if self.tracker.journal.is_open:
+            self.place(key, value)
+        else:
+            self.keep(key, value)
+
     cdef object for_program(self, object key, object value):
         """A fetched value as a program gets it. Short deques become lists, which `json` accepts.
 

@@ -80,7 +80,7 @@ def _length_after_push(store: Store, key: Key, value: Any) -> int:
     length = len(value)
     is_long = type(value) is _REDIS_LIST and length >= thresholds.long_list_min
     if is_long and not store.tracker.holds(value) and not store.journal.is_lent(value):
-        store.data.keep(key, LongList(value))
+        store.data.reshape(key, LongList(value))
     return length
 
 

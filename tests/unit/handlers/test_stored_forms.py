@@ -7,6 +7,7 @@ import pytest
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._store.types import LongList, RedisList
+from pyraft_fast.errors import RaftException
 from tests.unit.handlers.running import NOT_COMPARED, running
 
 pytestmark = NOT_COMPARED
@@ -52,6 +53,23 @@ def test_a_held_list_stays_in_place_when_a_push_makes_it_long(kind):
         cluster.write("held = data['k']; node.call('rpush', 'k', 'new'); held.popleft()")
         assert cluster.command("llen", "k") == length
         assert cluster.command("lindex", "k", 0) == "1"
+
+
+@pytest.mark.parametrize("kind", [RedisList, LongList])
+def test_a_push_that_is_taken_back_leaves_no_trace_in_the_digest(kind):
+    """Only the nodes on which the list is not packed yet would otherwise count a change."""
+    length = thresholds.long_list_min - 1
+    with running(kind=kind, length=length) as cluster:
+        cluster.write("node.store.data.create('k', kind(map(str, range(length))))")
+        push = "node.call('rpush', 'k', 'new')"
+        with pytest.raises(RaftException, match="division by zero"):
+            cluster.write(f"{push}; 1 / 0")
+        assert type(cluster.node.store.data.get_unpacked("k")) is kind
+
+        changed = "node.store.tracker.digest.touched(node.store.data)[0]"
+        assert cluster.write(f"{push}; node.call('rpop', 'k'); answer = {changed}") == []
+        assert type(cluster.node.store.data.get_unpacked("k")) is LongList
+        assert cluster.write(f"{push}; answer = {changed}") == ["k"]
 
 
 @pytest.mark.parametrize(
