@@ -18,6 +18,10 @@ from pyraft_fast.errors import ClusterDown, Loading, Uncertain
 UNCONFIRMED: Final = (
     "no majority confirmed in time that it has the same data; the command may have been executed"
 )
+REPLACED: Final = (
+    "a snapshot install came before a majority had confirmed the reply; the command may have been "
+    "executed"
+)
 OUTAGES: Final = (ClusterDown, Loading, Uncertain)  # these replies say nothing about the data
 
 
@@ -97,12 +101,12 @@ class HeldReplies:
         if now < self._released_at + ANSWER_SECONDS:
             return
         while self.waited_seconds(now) >= ANSWER_SECONDS:
-            self._drop_first()
+            self._drop_first(UNCONFIRMED)
 
-    def drop(self) -> None:
+    def drop(self, reason: str = UNCONFIRMED) -> None:
         """Drop all held replies, and tell their recipients that the outcome is unknown."""
         while self._held:
-            self._drop_first()
+            self._drop_first(reason)
 
-    def _drop_first(self) -> None:
-        self._held.popleft()[2].drop_replies(Uncertain(UNCONFIRMED))
+    def _drop_first(self, reason: str) -> None:
+        self._held.popleft()[2].drop_replies(Uncertain(reason))

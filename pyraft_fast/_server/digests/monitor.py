@@ -23,6 +23,7 @@ from pyraft_fast._server.digests.comparer import (
 )
 from pyraft_fast._server.digests.confirmations import Confirmations
 from pyraft_fast._server.digests.culprit import CulpritSearch
+from pyraft_fast._server.digests.held_replies import REPLACED
 from pyraft_fast._server.digests.marker import mark_diverged, restart_advice
 from pyraft_fast._server.digests.peers import Peers
 from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
@@ -244,7 +245,7 @@ class DivergenceMonitor:
 
     def snapshot_loaded(self, has_handlers: bool) -> None:
         """Start again with other data. `has_handlers` says that handlers may have made them."""
-        self.holder.drop()  # the data that those replies came from can no longer be confirmed
+        self.holder.drop(REPLACED)  # the data behind those replies can no longer be confirmed
         self.running_digest.require_confirmation(self.running_digest.index, has_handlers)
         self.forget()
 

@@ -99,6 +99,15 @@ def test_an_unconfirmed_reply_becomes_uncertain(
     assert sent_to(node, "3"), "the other voter was asked too"
 
 
+def test_a_reply_that_a_snapshot_overtakes_names_that_cause(node: FakeNode) -> None:
+    monitor = service(node).replica.checks.monitor
+    with node.client() as client:
+        client.send("stamp")
+        await_held(node, 1)
+        node.in_loop(lambda: monitor.snapshot_loaded(has_handlers=True))
+        assert "UNCERTAIN a snapshot install" in str(client.reply())
+
+
 def test_held_output_pauses_a_pipeline(node: FakeNode) -> None:
     value = "x" * bounds.output_bytes_pause
     apply(node, ["set", "large", value], ["stamp"])
