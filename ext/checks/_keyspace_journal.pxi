@@ -111,7 +111,7 @@ cdef class Journal:
             function(*arguments)
 
     def on_undo(self, function, /, *arguments):
-        """Call a function if the run is undone, once the data are as before."""
+        """Call a function if the run is undone, once the data are as before. Newest first."""
         if self.is_open:
             self.undo_calls.append((function, arguments))
 
@@ -139,7 +139,7 @@ cdef class Journal:
                 log = log.earlier
         finally:
             self.forget()
-        for function, arguments in calls:
+        for function, arguments in reversed(calls):
             function(*arguments)
 
     cdef int stop(self) except -1:

@@ -45,7 +45,7 @@ class StoreWatcher:
         """Hear that the store's contents are being replaced, which no `update` will report."""
 
     def restart(self) -> None:
-        """Hear that the store has been emptied."""
+        """Hear that the store has been emptied, or that its items read differently now."""
 
 
 class DerivedIndex(StoreWatcher):
@@ -105,13 +105,17 @@ class DerivedIndex(StoreWatcher):
                 jobs.add(self._step)
 
     def restart(self) -> None:
-        """Start over because the table has been emptied. A stopped index stays stopped."""
+        """Start over because any item may have changed. A stopped index stays stopped."""
         if self._is_started:
             self.stop()
             self.start()
 
     def _all_steps(self, missed: set[str]) -> Iterator[None]:
         """Build the index, and then catch up with the items that have changed meanwhile."""
+        # The build begins with the table as it is now, and writes may have come since `start`. If
+        # one has deleted an item, a subclass must not think that it has the item's old value.
+        self._clear()
+        missed.clear()
         # `dict.keys` bypasses the keyspace's own iteration, which would record a use of all keys.
         yield from self._build([*dict.keys(self.table.data)])
         # From now on `update` applies changes at once, so `missed` can only shrink.

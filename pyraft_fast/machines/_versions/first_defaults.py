@@ -57,6 +57,9 @@ class FirstDefaults:
         # The encoded defaults, by the record's codec and the field's stored name.
         self._first: dict[tuple[Codec, str], bytes] = {}
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, FirstDefaults) and self._first == other._first
+
     def add(self, form: ValueType, changed: dict[str, bytes]) -> None:
         """Add first defaults for one field of the machine, whose type is `form`.
 

@@ -106,6 +106,7 @@ def _kept_defaults(release: Release, entry: CatalogEntry) -> dict[str, Any]:
 
 def _set_up_first_defaults(release: Release, entry: CatalogEntry) -> None:
     """Give a `FirstDefaults` to each store whose class has changed a default not yet stored."""
+    before = [(table, table.first_defaults) for table in release.tables.values()]
     for view in release.views:
         view.first_defaults = None
     for field in entry.first_defaults.keys() & release.with_defaults:
@@ -115,6 +116,13 @@ def _set_up_first_defaults(release: Release, entry: CatalogEntry) -> None:
             view = release.view_of(field)
             view.first_defaults = view.first_defaults or FirstDefaults()
             view.first_defaults.add(view.form_of(field), dict(changed))
+
+    # A node that replays its log may have indexed the items by the defaults of its own class.
+    for table, first_defaults in before:
+        if table.first_defaults != first_defaults:
+            for watcher in table.watchers:
+                if watcher.table is table:
+                    watcher.restart()
 
 
 def _may_drop(release: Release, entry: CatalogEntry) -> bool:

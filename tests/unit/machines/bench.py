@@ -29,7 +29,8 @@ def machine(fields: dict[str, Any], body: Any = (), **options: Any) -> Any:
 class Bench:
     """A node that never starts. Call it with a function to run that on its first machine.
 
-    With `before`, it starts with that bench's data, as after a restart.
+    With `before`, it starts with that bench's data, as after a restart. Its `followers` store the
+    results of its writes too.
     """
 
     def __init__(self, *kinds: Any, before: Bench | None = None, level: int = LEVEL) -> None:
@@ -37,6 +38,7 @@ class Bench:
         self.node = RaftNode("1", "127.0.0.1:5010", worker=worker, machines=kinds)
         self.store = self.node.store
         self.store.agree(Agreement(level))
+        self.followers: list[Bench] = []
         self.versions = self.node.machines.versions
         self.lineage = self.versions.lineages[kinds[0].machine_name]
         for store in before.store.databases.others() if before else ():
@@ -64,7 +66,8 @@ class Bench:
         executor.end()
         if errors:
             raise errors[0]
-        executor.apply(["test"], unpack_result(result.data))
+        for bench in (self, *self.followers):
+            bench.versions.executor.apply(["test"], unpack_result(result.data))
         return answers[0]
 
     def directly(self, function: Callable[[Any], Any]) -> Any:
