@@ -91,6 +91,18 @@ cdef inline bint put_text(Writer out, text) except -1:
     return True
 
 
+cdef inline bint put_bytes(Writer out, data) except -1:
+    cdef Py_ssize_t size = PyBytes_GET_SIZE(data)
+    if size > 0xFFFF:
+        return False
+    if size <= 0xFF:
+        put_head(out, 0xC4, size, 1)
+    else:
+        put_head(out, 0xC5, size, 2)
+    memcpy(claim(out, size), PyBytes_AS_STRING(data), size)
+    return True
+
+
 cdef inline bint put_int(Writer out, value) except -1:
     cdef int overflow = 0
     cdef long long number = PyLong_AsLongLongAndOverflow(value, &overflow)
@@ -119,6 +131,8 @@ cdef inline bint put_common(Writer out, data) except -1:
         return put_int(out, data)
     if type(data) is Decimal:
         return put_text(out, str(data))
+    if type(data) is bytes:
+        return put_bytes(out, data)
     if data is None:
         put_head(out, 0xC0, 0, 0)
     elif type(data) is float:

@@ -13,6 +13,7 @@ from cpython.exc cimport PyErr_SetFromErrno
 from cpython.object cimport PyObject
 from libc.errno cimport EAGAIN, errno
 from libc.stdint cimport uint64_t
+from posix.time cimport ITIMER_REAL, getitimer, itimerval
 from posix.unistd cimport read, write
 
 cdef extern from "platform.h":
@@ -197,7 +198,14 @@ def exit_with(int status):
         raise RuntimeError("Python has no room for another function at its exit")
 
 
-def report_crashes(memory):
+cpdef double alarm_seconds() noexcept:
+    """The time until the process gets SIGALRM, or 0 if no alarm is set."""
+    cdef itimerval timer
+    getitimer(ITIMER_REAL, &timer)
+    return timer.it_value.tv_sec + timer.it_value.tv_usec / 1e6
+
+
+cpdef report_crashes(memory):
     """Until this is called with None, a fatal signal sets the first byte of `memory`.
 
     The process then dies a quarter of a second later. Signals that the program handles are left

@@ -84,6 +84,13 @@ cdef extern from "crc32c.h":
     uint32_t crc32c_by_table(uint32_t crc, const unsigned char* data, size_t size) noexcept nogil
     uint32_t crc32c_by_hardware(uint32_t crc, const unsigned char* data, size_t size) noexcept nogil
 
+cdef extern from "crc_table.h":
+    ctypedef uint32_t crc_table[8][256]
+    void crc_table_fill(crc_table table, uint32_t polynomial) noexcept
+    uint32_t crc_by_table(
+        crc_table table, uint32_t crc, const unsigned char* data, size_t size
+    ) noexcept
+
 cdef extern from "huge_pages.h":
     void use_huge_pages(const void* data, size_t size) noexcept
 
@@ -107,6 +114,9 @@ include "_entry_chunk.pxi"
 
 crc32c_setup()
 CRC32C_HARDWARE = bool(crc32c_uses_hardware)
+
+cdef crc_table zlib_table
+crc_table_fill(zlib_table, 0xEDB88320u)
 
 
 def packb(value, /):
@@ -139,6 +149,22 @@ def packb_within(value, Py_ssize_t bytes_max, /):
         if not out.full:
             raise
         return None
+    finally:
+        drop(&out)
+
+
+cpdef uint32_t arguments_crc(words) except? 0:
+    """`zlib.crc32(packb(words[1:]))`, without the objects in between. Raises like `packb`."""
+    cdef Out out
+    cdef Py_ssize_t number, count = len(words)
+    memset(&out, 0, sizeof(out))
+    out.limit = RECORD_BYTES_MAX
+    try:
+        put_length(&out, max(count - 1, 0), 0x90, 0xDC)
+        for number in range(1, count):
+            out.place[1] = number - 1
+            pack(&out, words[number], 1)
+        return crc_by_table(zlib_table, 0, out.data, <size_t> out.used)
     finally:
         drop(&out)
 

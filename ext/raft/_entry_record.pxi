@@ -227,21 +227,50 @@ cdef class CommandDecoder:
             self.left -= 1
 
     cdef list take_commands(self, Py_ssize_t count_max, ValueFilter value_filter, object wrap):
-        cdef list commands = []
-        cdef In* source = &self.source
-        while self.left > 0 and len(commands) < count_max:
-            if source.at == source.size:
-                raise ProtocolError(f"{self.left} commands less than were announced")
-            commands.append(take_command(source, value_filter, wrap))
-            self.left -= 1
-        if self.left == 0 and source.at < source.size:
-            raise ProtocolError("more commands than were announced")
-        return commands
+        return take_some(&self.source, &self.left, count_max, value_filter, wrap)
+
+
+cdef inline list take_some(
+    In* source, Py_ssize_t* left, Py_ssize_t count_max, ValueFilter value_filter, object wrap
+):
+    """Decode at most `count_max` of the commands that are `left`, and count those down."""
+    cdef list commands = []
+    while left[0] > 0 and len(commands) < count_max:
+        if source.at == source.size:
+            raise ProtocolError(f"{left[0]} commands less than were announced")
+        commands.append(take_command(source, value_filter, wrap))
+        left[0] -= 1
+    if left[0] == 0 and source.at < source.size:
+        raise ProtocolError("more commands than were announced")
+    return commands
 
 
 def decode_record(record, /):
     """All commands of a COMMANDS record: a list of (target, words). See `CommandDecoder`."""
     return CommandDecoder(record).take(PY_SSIZE_T_MAX)
+
+
+cpdef list decode_commands(bytes payload, Py_ssize_t count):
+    """The same for a payload of `count` commands that is in no record yet."""
+    cdef In source
+    memset(&source, 0, sizeof(source))
+    source.size = len(payload)
+    source.data = <const unsigned char*> PyBytes_AS_STRING(payload)
+    return take_some(&source, &count, count, None, None)
+
+
+cpdef bint has_payload(record, bytes payload) except -1:
+    """Whether a COMMANDS record holds exactly these bytes."""
+    cdef Py_buffer view
+    cdef const unsigned char* data
+    PyObject_GetBuffer(record, &view, PyBUF_SIMPLE)
+    try:
+        data = <const unsigned char*> view.buf
+        if commands_end(data, view.len) != HEADER_BYTES + len(payload):
+            return False
+        return memcmp(data + HEADER_BYTES, PyBytes_AS_STRING(payload), <size_t> len(payload)) == 0
+    finally:
+        PyBuffer_Release(&view)
 
 
 @cython.final

@@ -25,3 +25,6 @@ cpdef bytes seal_group(
     u64 term, str vote, u64 commit,
 )
 cpdef Py_ssize_t add_command(batch, words, long long target) except -1
+cpdef list decode_commands(bytes payload, Py_ssize_t count)
+cpdef bint has_payload(record, bytes payload) except -1
+cpdef uint32_t arguments_crc(words) except? 0

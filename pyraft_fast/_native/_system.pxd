@@ -16,3 +16,7 @@ cdef class CallMark:
     cpdef set(self, uint64_t serial, str command, uint32_t checksum, uint32_t limit_ms)
     cpdef clear(self)
     cpdef uint64_t term(self) noexcept
+
+
+cpdef double alarm_seconds() noexcept
+cpdef report_crashes(memory)

@@ -1,6 +1,18 @@
 # C declarations with which Cython compiles computed.py. That file documents these classes.
 
+cimport cython
+
+from pyraft_fast._native._msgpack cimport Writer, new_writer
 from pyraft_fast._store.results cimport LoggedResult, Result
+
+
+@cython.final
+cdef class ResultHeader:
+    cdef readonly bytes id, base, results, moments
+    cdef readonly object term, since_ms, until_ms, changing, parts, batches, moment_us
+
+    @cython.locals(out=Writer, has_moments=bint)
+    cpdef bytes encode(self)
 
 
 cdef class CallGuard:

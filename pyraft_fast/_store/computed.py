@@ -18,7 +18,8 @@ may share. Results that are too long for one entry go ahead in PART commands.
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
-from pyraft_fast._native._entry import Batch
+from pyraft_fast._native._entry import Batch, packb
+from pyraft_fast._native._msgpack import new_writer
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.results import LoggedResult, Result, StoreChange
 from pyraft_fast._store.targets import SYSTEM_TARGET
@@ -35,30 +36,44 @@ PARTS: Final = "@computed.parts"  # the store with the pieces by number, and the
 ID: Final = "id"
 
 
-class ResultHeader(NamedTuple):
-    """The first command of a computed entry."""
+class ResultHeader:
+    """The first command of a computed entry. Its words are COMPUTED and these arguments."""
 
-    id: bytes  # the id that the state has after this entry
-    base: bytes = b""  # the id of the state that it was computed from
-    # The Raft term in which the results hold. A new term extends leases (`ttl_pause`), which the
-    # calls could not foresee.
-    term: int = 0
-    # The earliest valid timestamp of the entry. Before it, items that the calls saw as expired
-    # would still be alive.
-    since_ms: int = 0
-    # The timestamp must be below this one, at which an item that the calls saw expires, or a
-    # caller's deadline passes. 0 means no limit.
-    until_ms: int = 0
-    # How many calls change something. If fewer are stored, later results have assumed changes that
-    # never happened, so the node calls `outdate`.
-    changing: int = 0
-    parts: int = 0  # how many earlier PART commands hold the beginning of `results`
-    results: bytes = b""  # msgpack: the result of each call, by its position in the entry
-    # Of a change set: each batch's incarnation, start, number and count of calls.
-    batches: Sequence[Sequence[int]] = ()
-    # No call has seen a later time, except inside an EXEC. 0 if the log has passed all of them.
-    moment_us: int = 0
-    moments: bytes = b""  # msgpack: the time that each call has seen, by its position
+    def __init__(
+        self,
+        id: bytes,
+        base: bytes = b"",
+        term: int = 0,
+        since_ms: int = 0,
+        until_ms: int = 0,
+        changing: int = 0,
+        parts: int = 0,
+        results: bytes = b"",
+        batches: Sequence[Sequence[int]] = (),
+        moment_us: int = 0,
+        moments: bytes = b"",
+    ) -> None:
+        self.id = id  # the id that the state has after this entry
+        self.base = base  # the id of the state that it was computed from
+        # The Raft term in which the results hold. A new term extends leases (`ttl_pause`), which
+        # the calls could not foresee.
+        self.term = term
+        # The earliest valid timestamp of the entry. Before it, items that the calls saw as expired
+        # would still be alive.
+        self.since_ms = since_ms
+        # The timestamp must be below this one, at which an item that the calls saw expires, or a
+        # caller's deadline passes. 0 means no limit.
+        self.until_ms = until_ms
+        # How many calls change something. If fewer are stored, later results have assumed changes
+        # that never happened, so the node calls `outdate`.
+        self.changing = changing
+        self.parts = parts  # how many earlier PART commands hold the beginning of `results`
+        self.results = results  # msgpack: the result of each call, by its position in the entry
+        # Of a change set: each batch's incarnation, start, number and count of calls.
+        self.batches = batches
+        # No call has seen a later time, except inside an EXEC. 0 if the log has passed all of them.
+        self.moment_us = moment_us
+        self.moments = moments  # msgpack: the time that each call has seen, by its position
 
     @property
     def is_handoff(self) -> bool:
@@ -75,11 +90,27 @@ class ResultHeader(NamedTuple):
 
     def encode(self) -> bytes:
         """Encode the header as the first command of an entry's payload."""
-        # Older releases do not know the last three fields, so those are left out if they are empty.
-        fields = list(self)
-        if not self.moments:
-            del fields[-1 if self.moment_us else -2 if self.batches else -3 :]
-        return system_command([COMPUTED, *fields])
+        out = new_writer(packb, False)
+        has_moments = bool(self.moment_us or self.moments)  # most entries have none
+        out.begin_array(13 if has_moments else 11)
+        out.put_encoded(SIGNATURE)
+        out.put(self.id)
+        out.put(self.base)
+        out.put(self.term)
+        out.put(self.since_ms)
+        out.put(self.until_ms)
+        out.put(self.changing)
+        out.put(self.parts)
+        out.put(self.results)
+        out.begin_array(len(self.batches))
+        for batch in self.batches:
+            out.begin_array(len(batch))
+            for number in batch:
+                out.put(number)
+        if has_moments:
+            out.put(self.moment_us)
+            out.put(self.moments)
+        return out.finish()
 
 
 class Delegation(NamedTuple):
@@ -106,8 +137,8 @@ def system_command(*commands: list[object]) -> bytes:
     return batch.take()
 
 
-# The bytes by which a header is recognized without decoding it. We drop the first byte, since that
-# is the number of words, which varies.
+# A header's target and name, by which it is recognized without decoding it. We drop the first byte,
+# since that is the number of words, which varies.
 SIGNATURE: Final = system_command([COMPUTED])[1:]
 
 

@@ -1,9 +1,10 @@
 """The result of a machine's write, and its form in the log. No other module knows that form.
 
-The leader runs a write and makes a `Result`. Every node reads it from the log as a `LoggedResult`,
-and stores its changes.
+The leader runs a write and makes a `Result`. The other nodes read it from the log as a
+`LoggedResult`, and store its changes. A `Result` is such a `LoggedResult` too, and equals the one
+in its bytes. So the leader need not decode what it has encoded.
 
-In the log, a result is `[kind, answer, deltas]`. Each *delta* is `[store_name, items, deadlines,
+In the log, a result is `[kind, answer, deltas]`. Each delta is `[store_name, items, deadlines,
 removed]`, the changes to one store. The answer is packed once, by the node that runs the call.
 
 A change set is applied as a whole. Any other entry may mix calls with Redis' commands, and is
@@ -12,13 +13,14 @@ commands.
 """
 
 from collections.abc import Collection
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 from msgspec.msgpack import encode
 
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._keyspace import storable
+from pyraft_fast._native._msgpack import Writer, new_writer
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
@@ -26,17 +28,9 @@ from pyraft_fast.protocol._plain import pack_plain, unpack_plain
 # The kinds of results. The call has returned after changing something (ANSWER) or nothing (SAME),
 # has raised (ERROR), or blocks its caller until the state changes (WAIT).
 ANSWER, SAME, ERROR, WAIT = range(4)
-# msgpack's bytes for an array of two, an array with a 32-bit length, and None. The results are
-# encoded already, so `pack_change_set` writes the arrays around them by hand.
-PAIR: Final = b"\x92"
-ARRAY_32: Final = b"\xdd"
-NIL: Final = b"\xc0"
 
 # An item as its store holds it: a string, a number or bytes. None stands for a removed one.
 Stored: TypeAlias = Any
-# The forms in the log, which other modules only pass on.
-Delta: TypeAlias = list[Any]
-ResultFields: TypeAlias = list[Any]
 # For each call that was sent with RAFT.ONCE, by its position: the session, number and other
 # `NumberedWrite.fields` under which every node records its answer for retries.
 UsedNumbers: TypeAlias = dict[int, list[Any]]
@@ -49,8 +43,8 @@ class StoreChange:
     of expiry. A key in `removed` was deleted during the call, so if it was set again, it moves to
     the end of its table.
 
-    Two things keep a change short in the log: a long value may be a patch, and `is_cleared` stands
-    for the removal of all earlier items.
+    A change that was shortened for the log is a *delta*. Its long values may be patches, `removed`
+    has only the keys that move, and `is_cleared` stands for the removal of all earlier items.
 
     A *patch* is a list of new pieces and of `[start, end]` slices of the old value.
     """
@@ -75,123 +69,29 @@ def store_change(
     return change
 
 
-# On the node that runs a call
-
-
-class Result:
-    """The bytes for the log, the changes that later calls must see, and the answer or error."""
-
-    data: bytes
-    changes: list[StoreChange]
-    answer: Any
-    is_error: bool
-
-
-def make_delta(change: StoreChange, items: dict[str, Stored], removed: list[str] | None) -> Delta:
-    """Build the logged form of a change, with shortened `items` and `removed`.
-
-    If `removed` is None, the store is cleared first.
-    """
-    return [change.store_name, items, change.deadlines, removed]
-
-
-def answer_result(answer: object, changes: list[StoreChange], deltas: list[Delta]) -> Result:
-    """The result of a call that has returned."""
-    kind = ANSWER if changes else SAME
-    return _result([kind, _pack_answer(answer), deltas], changes, answer)
-
-
-def error_result(error: RaftException, packed_error: bytes) -> Result:
-    """The result of a call that has failed."""
-    result = _result([ERROR, packed_error, []], [], error)
-    result.is_error = True
-    return result
-
-
-def wait_result(wait: Any) -> Result:
-    """The result of a call that has returned a `Wait`."""
-    # Waiting callers with the same `share` compete for the same items (see `LoggedWait`). If the
-    # program has named one, it is a tuple, and we log it. Otherwise it is the text of the call's
-    # words, which every node can rebuild.
-    line = wait.share if type(wait.share) is tuple else None
-    packed = pack_plain([wait.keys, wait.seconds, wait.otherwise, line])
-    return _result([WAIT, packed, []], [], wait)
-
-
-def _result(fields: ResultFields, changes: list[StoreChange], answer: object) -> Result:
-    result = Result.__new__(Result)
-    result.data = _pack_any(fields)
-    result.changes = changes
-    result.answer = answer
-    result.is_error = False
-    return result
-
-
-def is_small(answer: object) -> bool:
-    """Whether an answer is None or an int of 64 bits, which logs and connections take as it is."""
-    return answer is None or (type(answer) is int and storable(answer))
-
-
-def _pack_answer(answer: object) -> object:
-    """Pack an answer into bytes, unless it is small.
-
-    Answers need their own encoding, because the log's has no tuples, arbitrary keys or huge
-    numbers.
-    """
-    if is_small(answer):
-        return answer
-    if type(answer) is PackedAnswer:
-        return answer.data
-    # ASCII text needs none of that, so the log's encoder will do.
-    if type(answer) is str and answer.isascii():
-        return _pack_any(answer)
-    return pack_plain(answer)
-
-
-def _pack_any(value: object) -> bytes:
-    """Like `packb`, without its limit on the size."""
-    try:
-        return packb(value)
-    except CommandError:
-        data: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
-        return data
-
-
-def pack_results(results: dict[int, Result]) -> bytes:
-    """Encode the results of an entry that is no change set. They come by position, as they ran.
-
-    Each gets the number of earlier calls that have changed something. A node that has stored fewer
-    when it comes to a result knows that the result does not hold.
-    """
-    pairs = {}
-    changed_before = 0
-    for position, result in results.items():
-        pairs[position] = changed_before, result.data
-        if result.changes:
-            changed_before += 1
-    return encode(pairs)
-
-
-def pack_change_set(count: int, results: dict[int, Result], numbers: UsedNumbers) -> bytes:
-    """Encode the results of an entry of `count` calls. Those that have not run get nil."""
-    pieces = [NIL] * count
-    for position, result in results.items():
-        pieces[position] = result.data
-    start = PAIR + ARRAY_32 + count.to_bytes(4, "big")
-    return b"".join([start, *pieces, packb(numbers)])
-
-
-# On every node
+def clearing_change(change: StoreChange, items: dict[str, Stored]) -> StoreChange:
+    """The delta that removes all earlier items of a change's store, and then sets `items`."""
+    delta = store_change(change.store_name, items, change.deadlines, ())
+    delta.is_cleared = True
+    return delta
 
 
 class LoggedResult:
-    """A result from the log. Its answer stays `packed` until a caller needs the value."""
+    """A result as the log has it. Its answer stays `packed` until a caller needs the value."""
 
     is_error: bool
     is_wait: bool
     packed: Any
-    changes: list[StoreChange]
+    deltas: list[StoreChange]
     changed_before: int  # how many earlier calls of the entry have changes; 0 in a change set
+
+    def fill(self, kind: int, packed: object, deltas: list[StoreChange]) -> None:
+        """Set the fields. In compiled code, this is cheaper than a constructor."""
+        self.is_error = kind == ERROR
+        self.is_wait = kind == WAIT
+        self.packed = packed
+        self.deltas = deltas
+        self.changed_before = 0
 
     def value(self) -> Any:
         """The answer of a call that has returned."""
@@ -223,27 +123,177 @@ class LoggedWait:
         self.line = line
 
 
-def read_result(fields: ResultFields) -> LoggedResult:
-    """Make a result from its decoded fields. This modifies them, so pass them only once."""
+# On the node that runs a call
+
+
+class Result(LoggedResult):
+    """Adds the bytes for the log, the whole changes that later calls see, and the answer itself."""
+
+    data: bytes
+    changes: list[StoreChange]
+    answer: Any
+
+
+def answer_result(answer: object, changes: list[StoreChange], deltas: list[StoreChange]) -> Result:
+    """The result of a call that has returned. `deltas` are its `changes`, shortened for the log."""
+    return _result(ANSWER if changes else SAME, answer, _pack_answer(answer), changes, deltas)
+
+
+def error_result(error: RaftException, packed_error: bytes) -> Result:
+    """The result of a call that has failed."""
+    return _result(ERROR, error, packed_error, [], [])
+
+
+def wait_result(wait: Any) -> Result:
+    """The result of a call that has returned a `Wait`."""
+    # Waiting callers with the same `share` compete for the same items (see `LoggedWait`). If the
+    # program has named one, it is a tuple, and we log it. Otherwise it is the text of the call's
+    # words, which every node can rebuild.
+    line = wait.share if type(wait.share) is tuple else None
+    return _result(WAIT, wait, pack_plain([wait.keys, wait.seconds, wait.otherwise, line]), [], [])
+
+
+def _result(
+    kind: int, answer: object, packed: object, changes: list[StoreChange], deltas: list[StoreChange]
+) -> Result:
+    out = new_writer(_pack_uncommon, False)
+    out.begin_array(3)
+    out.put(kind)
+    out.put(packed)
+    out.begin_array(len(deltas))
+    is_exact = True
+    for delta in deltas:
+        is_exact &= _put_delta(out, delta)
+
+    result = Result.__new__(Result)
+    result.data = out.finish()
+    result.changes = changes
+    result.answer = answer
+    result.fill(kind, packed, deltas if is_exact else unpack_result(result.data).deltas)
+    return result
+
+
+def _put_delta(out: Writer, delta: StoreChange) -> bool:
+    """Encode a delta. Returns whether decoding it surely gives the same names and values."""
+    out.begin_array(4)
+    out.put(delta.store_name)
+    is_exact = _put_items(out, delta.items) & _put_items(out, delta.deadlines)
+    if delta.is_cleared:
+        out.put(None)
+    else:
+        out.begin_array(len(delta.removed))
+        for name in delta.removed:  # they are among the items
+            out.put(name)
+    return is_exact
+
+
+def _put_items(out: Writer, items: dict[str, Any]) -> bool:
+    out.begin_map(len(items))
+    is_exact = True
+    for name, stored in items.items():
+        out.put(name)
+        out.put(stored)
+        is_exact &= _is_exact(name) and _is_exact(stored)
+    return is_exact
+
+
+def _is_exact(value: object) -> bool:
+    """Whether a name or a stored value surely comes out of the log as it went in.
+
+    A subclass loses its class there. Other text than ASCII may change too: "\\udcc3\\udca9" stands
+    for two bytes that are no text by themselves, and comes out as one letter. A patch is a list.
+    """
+    if type(value) is str:
+        text = value
+        return text.isascii()
+    kind = type(value)
+    return value is None or kind is bytes or kind is int or kind is float or kind is bool
+
+
+def is_small(answer: object) -> bool:
+    """Whether an answer is None or an int of 64 bits, which logs and connections take as it is."""
+    return answer is None or (type(answer) is int and storable(answer))
+
+
+def _pack_answer(answer: object) -> object:
+    """Pack an answer into bytes, unless it is small.
+
+    Answers need their own encoding, because the log's has no tuples, arbitrary keys or huge
+    numbers.
+    """
+    if is_small(answer):
+        return answer
+    if type(answer) is PackedAnswer:
+        return answer.data
+    # ASCII text needs none of that, so the log's encoder will do.
+    if type(answer) is str and answer.isascii():
+        return _pack_uncommon(answer)
+    return pack_plain(answer)
+
+
+def _pack_uncommon(value: object) -> bytes:
+    """Like `packb`, without its limit on the size."""
+    try:
+        return packb(value)
+    except CommandError:
+        data: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
+        return data
+
+
+def pack_results(positions: list[int], results: list[Result | None]) -> bytes:
+    """Encode the results of an entry that is no change set, in the order in which they ran.
+
+    Each gets the number of earlier calls that have changed something. A node that has stored fewer
+    when it comes to a result knows that the result does not hold.
+    """
+    pairs = {}
+    changed_before = 0
+    for position, result in zip(positions, results, strict=True):
+        if result is not None:
+            pairs[position] = changed_before, result.data
+            if result.changes:
+                changed_before += 1
+    return encode(pairs)
+
+
+def pack_change_set(results: list[Result | None], numbers: UsedNumbers) -> bytes:
+    """Encode the results of an entry that has nothing but calls. None: the call has not run."""
+    out = new_writer(_pack_uncommon, False)
+    out.begin_array(2)
+    out.begin_array(len(results))
+    for result in results:
+        if result is None:
+            out.put(None)
+        else:
+            out.put_encoded(result.data)
+    out.begin_map(len(numbers))
+    for position, fields in numbers.items():
+        out.put(position)
+        out.begin_array(len(fields))
+        for field in fields:
+            out.put(field)
+    return out.finish()
+
+
+# On the other nodes
+
+
+def _read_result(fields: list[Any]) -> LoggedResult:
     kind, packed, deltas = fields
-    result = LoggedResult.__new__(LoggedResult)
-    result.is_error = kind == ERROR
-    result.is_wait = kind == WAIT
-    result.packed = packed
-    result.changed_before = 0
-    # Each delta becomes a change in its place, which saves a list for every call.
-    result.changes = deltas
+    # Each delta replaces its fields, which saves a list for every call.
     for at in range(len(deltas)):
         store_name, items, deadlines, removed = deltas[at]
-        change = store_change(store_name, items, deadlines, removed or ())
-        change.is_cleared = removed is None
-        deltas[at] = change
+        delta = store_change(store_name, items, deadlines, removed or ())
+        delta.is_cleared = removed is None
+        deltas[at] = delta
+    result = LoggedResult.__new__(LoggedResult)
+    result.fill(kind, packed, deltas)
     return result
 
 
 def unpack_result(data: bytes) -> LoggedResult:
     """Decode `Result.data`."""
-    return read_result(unpackb(data))
+    return _read_result(unpackb(data))
 
 
 def unpack_results(data: bytes) -> dict[int, LoggedResult]:
@@ -256,7 +306,7 @@ def unpack_results(data: bytes) -> dict[int, LoggedResult]:
     return results
 
 
-def unpack_change_set(data: bytes) -> tuple[list[ResultFields | None], UsedNumbers]:
-    """The reverse of `pack_change_set`. Pass each result to `read_result`, once."""
+def unpack_change_set(data: bytes) -> tuple[list[LoggedResult | None], UsedNumbers]:
+    """The reverse of `pack_change_set`."""
     results, numbers = unpackb(data)
-    return results, numbers
+    return [None if fields is None else _read_result(fields) for fields in results], numbers

@@ -96,13 +96,13 @@ LAYERS: dict[str, set[str]] = {
 # A layer that may import the commands may also import the data that they work on.
 LAYERS |= {name: below | {"_store"} for name, below in LAYERS.items() if "_commands" in below}
 
-# Within these packages, a folder or module imports only those before it. Three modules of
+# Within these packages, a folder or module imports only those before it. Two modules of
 # `machine_writes` have places of their own, because the proposer and the applier are built on them.
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
     "_server": (
         "host callbacks serving_loop deferred_call bounds consensus state link upgrades groups "
-        "dispatch machine_writes.routing writes digests reads memory machine_writes.change_set "
+        "dispatch machine_writes.routing writes digests reads memory "
         "machine_writes.apply apply snapshots cluster repair time_limits machine_writes replica "
         "clients process"
     ),

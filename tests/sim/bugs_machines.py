@@ -12,7 +12,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "computed-from-any-state",
         "an entry takes effect although the one that it builds on was skipped",
-        (_IS_VALID, "header.base != self.state_id", "False"),
+        (_IS_VALID, "header.base != self.state_id()", "False"),
     ),
     bug(
         "computed-outlives-item",
@@ -43,8 +43,30 @@ MACHINES: Final[list[Bug]] = [
         "a call does not see the changes of the entries in flight",
         (
             f"{_WRITES}pipeline:MachineWritePipeline.changes_seen_by",
-            "[*earlier, running.changes]",
-            "[running.changes]",
+            "seen.append(entry.changes)",
+            "pass",
+        ),
+        seeds=20,
+        kinds=_KINDS,
+    ),
+    bug(
+        "leader-stores-more",
+        "the log has another value than the one that the leader stores from its own result",
+        (
+            "_store.results:_put_items",
+            "out.put(stored)",
+            "out.put(float(stored) if type(stored) is int else stored)",
+        ),
+        seeds=10,
+        kinds=_KINDS,
+    ),
+    bug(
+        "stale-verdict",
+        "the pipeline is told when it may execute calls, but not when it must stop",
+        (
+            "_server.cluster.availability:Availability._let_write",
+            "self._owner.availability_changed()",
+            "self.may_compute() and self._owner.availability_changed()",
         ),
         seeds=20,
         kinds=_KINDS,
@@ -69,7 +91,7 @@ MACHINES: Final[list[Bug]] = [
         "refused-call-counts",
         "calls build on one that its transaction has not run",
         ("_server.machine_writes.apply:ResultApplier.end", "outdate(self._store)", "pass"),
-        (f"{_WRITES}entry:PendingEntry.find_calls", " or self.has_watched_call", ""),
+        (f"{_WRITES}entry:PendingBatch.is_barrier", " or self.has_watched_call", ""),
     ),
     bug(
         "leader-drops-argument",
@@ -89,7 +111,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "session-set-back",
         "a change set uses up a number that its session has passed",
-        ("_server.machine_writes.change_set:ChangeSet.has_new_numbers", "return False", "pass"),
+        (f"{_WRITES}apply:ResultApplier.judge", "return NUMBER_USED", "pass"),
     ),
     bug(
         "half-a-change-set",
@@ -99,6 +121,6 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "hung-write-runs-again",
         "a write whose caller has timed out is started on the next leader too",
-        (f"{_WRITES}routing:batch_to_execute", "batch.has_timed_out", "False"),
+        (f"{_WRITES}entry:own_batch", "sent.ops is None", "False"),
     ),
 ]

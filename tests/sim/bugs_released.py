@@ -123,7 +123,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "crash-travels",
         "a write that has crashed its node runs unguarded on the next",
-        (f"{SUPERVISOR}._id_of", "name, crc32(packb(words[1:]))", "'', 0"),
+        (f"{SUPERVISOR}._id_of", "name, arguments_crc(words)", "'', 0"),
         seeds=53,
     ),
     bug(
@@ -150,7 +150,7 @@ RELEASED: Final[list[Bug]] = [
         "all due timers run before any other write",
         (
             "_server.machine_writes.driver:MachineWriteDriver._run_calls",
-            "entry.skips_timers and",
+            "entry.first.skips_timers and",
             "False and",
         ),
         seeds=8,

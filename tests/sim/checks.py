@@ -31,6 +31,7 @@ from pyraft_fast.errors import InvariantError, StorageError
 from tests.sim.disk import is_of_log
 from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans
+from tests.sim.results import StoredResults, check_verdict
 from tests.sim.steps import LOG_KINDS, Steps
 from tests.unit.raft.invariants import Broken, Invariants, require
 
@@ -134,6 +135,7 @@ class Checks:
         self.rules = Invariants()
         self.steps = Steps(self)
         self.loans = Loans(self)
+        self.results = StoredResults()
         self.durable: dict[int, Durable] = {}
         # Logs as they were before a rollback. A frozen leader may read their acknowledgements late.
         self.rolled_back: dict[int, Durable] = {}
@@ -363,7 +365,9 @@ class Checks:
             return
         databases = applier._host.store.databases
         keys: dict[Any, None] = {}  # paired with their database's offset, unless that is 0
-        commands = [one for one in _entry.decode_record(record) if one[1][0] != COMPUTED]
+        logged = _entry.decode_record(record)
+        self.results.applied(applier, head.index, logged[0][1])
+        commands = [one for one in logged if one[1][0] != COMPUTED]
         for offset, words in commands:
             words = inner_command(words) if words[0] == ONCE else words
             writes = words[2] if words[0] == EXEC else [words]
@@ -396,6 +400,11 @@ class Checks:
                 known,
                 state,
             )
+
+    @loud
+    def stepped_serving(self, replica: Any) -> None:
+        """Called after each callback of a serving process."""
+        check_verdict(replica)
 
     def _note_ledger(self, record: Any, commands: list[Any]) -> None:
         """Keep what `ledgers` must know of an entry, even if no client got its answers."""

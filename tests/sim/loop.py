@@ -98,6 +98,7 @@ class Process:
         self.number = world.next_number()
         self.loop = ProcessLoop(self)
         self.on_error: Callable[[BaseException], None] = world.broken
+        self.check: Callable[[], None] | None = None  # an invariant for the end of each callback
 
     def now(self) -> float:
         """World time as this process sees it: a busy callback is ahead of the others."""
@@ -274,6 +275,8 @@ class World:
                 self.hash = (self.hash * 1000003 ^ hash(self.now) ^ process.number) & HASH_MASK
                 try:
                     function(*handle.arguments)
+                    if process.check is not None:
+                        process.check()
                 except PowerLoss:
                     pass
                 except BaseException as error:

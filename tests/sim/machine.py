@@ -9,6 +9,7 @@ import contextlib
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from random import Random
 from threading import RLock
 from types import SimpleNamespace
@@ -473,6 +474,7 @@ class Machine:
         service = service_module.NodeService(host, settings, Callbacks(host), loop, spawn, system)
         self.service = service
         host.attach(service)
+        self.serving.check = partial(self.simulation.checks.stepped_serving, service.replica)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
         service.replica.state.started.add_done_callback(self.world.aloud(self._started))
         service.start((self.host_ip, self.port))  # type: ignore[arg-type]

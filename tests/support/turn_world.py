@@ -234,7 +234,7 @@ class ScriptedNode:
             self.senders_to_flush,
             lambda: self.front.resume(),
             self.noted("arm"),
-            BatchRouter({}, self.noted("to the leader")),
+            BatchRouter({}),
         )
         self.proposer.new_session(START, self)
         self.proposer.flow.sent_max, self.proposer.flow.unsent_max, self.proposer.flow.bytes_max = (

@@ -4,8 +4,7 @@ from pyraft_fast._commands.envelope cimport inner_name, is_wrapped
 from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
 from pyraft_fast._native._entry_level cimport begin_entry, end_entry
-from pyraft_fast._server.machine_writes.change_set cimport ChangeSet
-from pyraft_fast._server.machine_writes.apply cimport ResultApplier
+from pyraft_fast._server.machine_writes.apply cimport ChangeSet, ResultApplier
 from pyraft_fast._server.writes.sessions cimport Sessions
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
@@ -34,7 +33,7 @@ cdef class Applier:
     cdef list _checked
     cdef object _outcomes
     cdef unsigned long long _recorded_index, _digests_every
-    cdef bint _are_ttls_paused
+    cdef readonly bint are_ttls_paused
     cdef public dict _foreign
     cdef public object _versions, once
     cdef public object founded_ms
@@ -77,9 +76,10 @@ cdef class Applier:
     @cython.locals(is_checked=bint)
     cdef _finish_entry(self, Header head)
     @cython.locals(
-        done=Py_ssize_t, decoded=Py_ssize_t, count=Py_ssize_t, answered=Py_ssize_t, ops=list
+        done=Py_ssize_t, decoded=Py_ssize_t, count=Py_ssize_t, at=Py_ssize_t, position=Py_ssize_t,
+        ops=list
     )
-    cdef _apply_change_set(self, ChangeSet change_set, batches, source, dict known)
+    cdef _apply_change_set(self, ChangeSet change_set, source, dict known)
     @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list, ops=list)
     cdef _execute(self, Header head, source, dict known)
     @cython.locals(elsewhere=dict)

@@ -96,9 +96,13 @@ class Availability:
         self._set_current(False)
         self._state.begin_load()
         self._hold()
+        self._owner.availability_changed()
 
     def may_compute(self) -> bool:
-        """Whether the write pipeline may run the writes of machines."""
+        """Whether the write pipeline may run the writes of machines.
+
+        The pipeline keeps the answer, so `availability_changed` must follow each change to it.
+        """
         roles = self._roles
         is_settled = self._clocks.is_settled and roles.current.role == roles.reported.role
         is_sound = self._state.is_whole() and not (self._is_blocked() or self._monitor.is_undecided)

@@ -4,20 +4,28 @@ Safety rests on this module. Its decisions depend on the log alone, so all nodes
 whoever executed the entry. The applier calls `read_header` and `judge`. Then it calls either
 `entry_skipped`, or `begin` and `end` around the entry's commands.
 
-An entry has one of two forms. A *change set* has nothing but calls, and `change_set` stores it. A
-*mixed* entry may have other commands too, such as a SET between two calls. The applier runs those
-as usual, and asks `answer` when it comes to a call.
+An entry has one of two forms:
+
+- A *change set* has nothing but calls, and its results hold all that a node needs. So only a
+  caller's own node decodes the commands. The leader decodes nothing: it still has the `ChangeSet`
+  from which it has made the entry's bytes, and judges that like any other. Batches of several nodes
+  may share the entry, and count together or not at all.
+- A *mixed* entry may have other commands too, such as a SET between two calls. The applier runs
+  those as usual, and asks `answer` when it comes to a call.
+
+Changes are not merged, but stored call by call. The machine's change feed reports each of them, and
+a read that a client has sent between two calls must not see the second.
 """
 
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._commands.data.once import Once
+from pyraft_fast._commands.data.once import Once, again
+from pyraft_fast._commands.envelope import NumberedWrite, inner_command, is_wrapped
 from pyraft_fast._commands.machine_call import source_of
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._entry import HEADER_SIZE, CommandDecoder, Header, unpackb
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._server.machine_writes.change_set import ChangeSet
 from pyraft_fast._server.writes.sessions import STALE, Sessions
 from pyraft_fast._store.computed import (
     ID,
@@ -30,7 +38,7 @@ from pyraft_fast._store.computed import (
     not_executed,
     outdate,
 )
-from pyraft_fast._store.results import LoggedResult, unpack_results
+from pyraft_fast._store.results import LoggedResult, unpack_change_set, unpack_results
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast.errors import RaftException
@@ -40,17 +48,51 @@ SIGNATURE_AT: Final = HEADER_SIZE + 1  # in a record, behind the word count of i
 # A verdict besides those of `Sessions`: a RAFT.ONCE number of the entry is used up already.
 NUMBER_USED: Final = -1
 
-# Finds the exceptions of an entry's calls by its id, if they were raised on this node. Local
-# callers then get the original, and not a copy that was rebuilt from the log.
-FindErrors: TypeAlias = Callable[[bytes], dict[int, RaftException]]
 OnSkipped: TypeAlias = Callable[[Header, ResultHeader | None], None]
+
+
+class ChangeSet:
+    """The results of an entry that has nothing but calls, in a list and two dicts by position.
+
+    A call that has not run has None for a result. `writes` has the calls that use up a RAFT.ONCE
+    number. The node that has run the calls also has their exceptions, and each batch's `commands`.
+    """
+
+    def __init__(
+        self,
+        header: ResultHeader,
+        results: list[Any],
+        writes: dict[int, NumberedWrite],
+        errors: dict[int, RaftException],
+        commands: list[list[Any]] | None,
+    ) -> None:
+        self.header = header
+        self.results = results
+        self.writes = writes
+        self.errors = errors
+        self.commands = commands
+
+
+class OwnEntries:
+    """The entries whose calls this node has run. A tool that replays a log has none."""
+
+    def change_set_of(self, record: bytes | memoryview) -> ChangeSet | None:
+        """The change set that this node has proposed with exactly the record's bytes, if any."""
+        return None
+
+    def errors_of(self, entry_id: bytes) -> dict[int, RaftException]:
+        """The exceptions of an entry's calls by position, if they were raised on this node.
+
+        Local callers then get the original, and not a copy that was rebuilt from the log.
+        """
+        return {}
 
 
 class ResultApplier:
     """Holds the results of the entry that is being applied.
 
     Here `head` is Raft's header of a log entry, and `header` is our own first command in it. The
-    two callbacks lead to the pipeline, which a tool that replays a log does not have.
+    last two arguments lead to the pipeline, which a tool that replays a log does not have.
     """
 
     def __init__(
@@ -58,19 +100,19 @@ class ResultApplier:
         store: Store,
         executor: Executor,
         sessions: Sessions,
-        find_errors: FindErrors | None = None,
+        own: OwnEntries | None = None,
         on_skipped: OnSkipped | None = None,
     ) -> None:
         self.executor = executor
         self.sessions = sessions
         self._store = store
-        self._find_errors = find_errors
+        self._own = OwnEntries() if own is None else own
         self._on_skipped = on_skipped
         self._state = store.databases.enter(STATE).data
-        self._parts = store.databases.enter(PARTS)
+        self._parts = store.databases.enter(PARTS).data
 
         self._entry_id = b""
-        self._change_set: ChangeSet | None = None  # from `judge` until `begin`
+        self._change_set: ChangeSet | None = None  # from `read_header` or `judge` until `end`
         self._packed_moments = b""
         self._moments: dict[int, int] | None = None
 
@@ -80,7 +122,6 @@ class ResultApplier:
         self._stored_count = 0
         self._expected_count = 0
 
-    @property
     def state_id(self) -> bytes:
         """The id of the machines' state. It is replicated data, so snapshots have it too."""
         return get_untracked(self._state, ID) or b""
@@ -90,9 +131,12 @@ class ResultApplier:
     def read_header(
         self, record: bytes | memoryview, commands: CommandDecoder
     ) -> ResultHeader | None:
-        """Take the first of a record's `commands` if it is a header. Otherwise return None."""
-        if record[SIGNATURE_AT] != SYSTEM_TARGET:  # this spares most entries the slice below
+        """Return a record's header, if it has one. `commands` move past it, if they are needed."""
+        if record[SIGNATURE_AT] != SYSTEM_TARGET:  # this spares most entries the rest
             return None
+        self._change_set = self._own.change_set_of(record)
+        if self._change_set is not None:
+            return self._change_set.header
         if record[SIGNATURE_AT : SIGNATURE_AT + len(SIGNATURE)] != SIGNATURE:
             return None
         _, words = commands.take(1)[0]
@@ -109,18 +153,30 @@ class ResultApplier:
         if not header.batches:
             return self.sessions.judge(head.incarnation, head.start, head.batch)
 
-        errors = self._own_errors(header)
-        self._change_set = ChangeSet(self._encoded_results(header), errors, self.executor, once)
-        if not self._change_set.has_new_numbers(head.time_ms):
-            return NUMBER_USED
+        change_set = self._change_set
+        if change_set is None:
+            change_set = self._change_set = self._read_change_set(header)
+        # The leader has checked the numbers. But a client may have given up on its call 7 since,
+        # and sent a plain SET as number 8, which goes straight to the log. Call 7 must not happen
+        # after that.
+        for write in change_set.writes.values():
+            if write.number <= once.newest(write.session, head.time_ms):
+                return NUMBER_USED
         return self.sessions.judge_all(header.batches)
+
+    def _read_change_set(self, header: ResultHeader) -> ChangeSet:
+        results, numbers = unpack_change_set(self._encoded_results(header))
+        writes = {}
+        for position, fields in numbers.items():
+            writes[position] = NumberedWrite(*fields)
+        return ChangeSet(header, results, writes, self._own.errors_of(header.id), None)
 
     def is_valid(self, header: ResultHeader, head: Header) -> bool:
         """Whether the calls saw the machines as they are at this point of the log.
 
         Plain Redis keys are no part of that state, so a SET makes no result stale.
         """
-        if header.base != self.state_id:
+        if header.base != self.state_id():
             return False
 
         # A new term extends all leases without changing the id, so it may revive one that a call
@@ -152,21 +208,19 @@ class ResultApplier:
 
     def begin(self, header: ResultHeader) -> ChangeSet | None:
         """Start an entry that was judged FRESH. Returns its change set, unless it is mixed."""
-        change_set = self._change_set
-        self._change_set = None
-        if change_set is None:
+        if self._change_set is None:
             self._results = unpack_results(self._encoded_results(header))
-            self._errors = self._own_errors(header)
+            self._errors = self._own.errors_of(header.id)
             self._stored_count = 0
             self._expected_count = header.changing
 
-        if self._parts.data:
-            self._parts.flush()
+        if self._parts:
+            self._store.databases.enter(PARTS).flush()
         self._packed_moments = header.moments
         if header.moment_us:
             self._store.moments.observe(header.moment_us)
         self._entry_id = self._state[ID] = header.id
-        return change_set
+        return self._change_set
 
     def moments(self) -> dict[int, int]:
         """The times that the calls of the current entry have seen, by position."""
@@ -176,6 +230,60 @@ class ResultApplier:
 
     def has_moments(self) -> bool:
         return len(self._packed_moments) > 0
+
+    def end(self) -> None:
+        """Finish the entry. If it has left out changes, the entries built on it become stale."""
+        if self._change_set is None:
+            if self._stored_count != self._expected_count:
+                outdate(self._store)
+            self._results = {}
+            self._errors = {}
+        self._change_set = None
+        self._packed_moments = b""
+        self._moments = None
+
+    def _encoded_results(self, header: ResultHeader) -> bytes:
+        if not header.parts:
+            return header.results
+        parts = [self._parts[str(number)] for number in range(header.parts)]
+        return b"".join([*parts, header.results])
+
+    # The calls of a change set
+
+    def store(self, change_set: ChangeSet, position: int, once: Once) -> None:
+        """Store the result of a call whose caller is not here."""
+        result = change_set.results[position]
+        if result is None:
+            return
+        self.executor.store(result.deltas)
+        write = change_set.writes.get(position) if change_set.writes else None
+        if write is not None:
+            error = change_set.errors.get(position) if result.is_error else None
+            once.record(write, self.executor.value_of(result, error, False, write.keeps_types))
+
+    def store_and_answer(
+        self, change_set: ChangeSet, position: int, words: list[Any], once: Once
+    ) -> tuple[object, RaftException | None]:
+        """Store the result of a call from this node. Returns its reply, and the error in that."""
+        result = change_set.results[position]
+        if result is None:
+            return _earlier_answer(words, once), None
+        self.executor.store(result.deltas)
+
+        has_envelope = is_wrapped(words)
+        call = inner_command(words) if has_envelope else words
+        write = change_set.writes.get(position) if has_envelope else None
+        keeps_types = write is not None and write.keeps_types
+        own_error = change_set.errors.get(position) if result.is_error else None
+        value: Any = self.executor.answer(call, result, own_error, True, keeps_types)
+        error = value if result.is_error else None
+        if write is not None:
+            return once.record(write, value), error
+        if has_envelope and result.is_wait:
+            return again(value, words, once.now_ms()), None
+        return value, error
+
+    # The calls of a mixed entry
 
     def has_result(self, position: int) -> bool:
         """Whether a mixed entry is being applied, and has a result for the command there."""
@@ -201,7 +309,7 @@ class ResultApplier:
         if self._packed_moments:
             self._store.moments.observe(self.moments().get(position, 0))
         self.executor.apply(words, result)
-        if result.changes:
+        if result.deltas:
             self._stored_count += 1
         if words[0] == COMPUTED_STEP:
             return None
@@ -214,22 +322,15 @@ class ResultApplier:
             raise answer
         return answer
 
-    def end(self) -> None:
-        """Finish the entry. If it has left out changes, the entries built on it become stale."""
-        if self._stored_count != self._expected_count:
-            outdate(self._store)
-        self._results = {}
-        self._errors = {}
-        self._stored_count = 0
-        self._expected_count = 0
-        self._packed_moments = b""
-        self._moments = None
 
-    def _encoded_results(self, header: ResultHeader) -> bytes:
-        if not header.parts:
-            return header.results
-        parts = [self._parts.data[str(number)] for number in range(header.parts)]
-        return b"".join([*parts, header.results])
+def _earlier_answer(words: list[Any], once: Once) -> object:
+    """Return the stored answer for a call without a result, if it is a retry.
 
-    def _own_errors(self, header: ResultHeader) -> dict[int, RaftException]:
-        return {} if self._find_errors is None else self._find_errors(header.id)
+    Otherwise this raises the reason why RAFT.ONCE refuses the call, or else TryAgain.
+    """
+    if not is_wrapped(words):
+        raise not_executed(words)
+    answer = once.admit(once.parse(words), words)
+    if answer is None:
+        raise not_executed(inner_command(words))
+    return answer

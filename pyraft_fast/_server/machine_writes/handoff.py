@@ -19,13 +19,21 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
+from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.machine_writes.entry import HANDED_OFF, BatchId, PendingEntry
+from pyraft_fast._server.machine_writes.entry import (
+    BatchId,
+    PendingBatch,
+    PendingEntry,
+    Proposal,
+    batch_id,
+    own_batch,
+    received_batch,
+)
 from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
-from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
 from pyraft_fast._server.upgrades.rollout import Rollout
+from pyraft_fast._server.writes.batches import SentBatch
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._store.computed import Delegation, ResultHeader
 
@@ -69,41 +77,41 @@ class Handoff:
 
     # On the leader
 
-    def choose_node(self, entry: PendingEntry, calls: Calls) -> ExecutingNode:
+    def choose_node(self, batch: PendingBatch) -> ExecutingNode:
         """Decide who executes a tallied batch, and give it a newer node to fall back on, if any."""
         if not self._pipeline.is_leader:  # the leader has chosen us
             return THIS_NODE
 
         rollout = self._rollout
-        checksum = entry.batch.schema_checksum
-        is_own = entry.batch.incarnation == self._applier.incarnation
-        has_our_schema = is_own or checksum == entry.schema_checksum
-        if not (rollout.others and calls) or entry.changes_meaning:
+        checksum = batch.sent_checksum
+        is_own = batch.id.incarnation == self._applier.incarnation
+        has_our_schema = is_own or checksum == batch.schema_checksum
+        if not (rollout.others and batch.calls) or batch.changes_meaning:
             return THIS_NODE if has_our_schema else SENDER
 
-        names = [call.words[0] for call in calls.values()]
+        names = [call.words[0] for call in batch.calls]
         if not (has_our_schema or rollout.is_newer_here(names, checksum)):
             return SENDER
-        if entry.fits_in_header():
-            entry.choose_newer_node(rollout.newer_node(names, checksum))
-            if entry.newer_nid and rollout.has_met_unknown(names):
+        if batch.fits_in_header():
+            batch.choose_newer_node(rollout.newer_node(names, checksum))
+            if batch.newer_nid and rollout.has_met_unknown(names):
                 return NEWER_NODE
         return THIS_NODE
 
-    def return_to_sender(self, entry: PendingEntry, entry_id: bytes) -> ExecutedBatch:
+    def return_to_sender(self, entry: PendingEntry, entry_id: bytes) -> Proposal:
         """Pause, and return the proposal that asks a batch's own node to execute it."""
-        return self._pause_for(entry, entry.batch_id, ResultHeader(entry_id))
+        return self._pause_for(entry, entry.first.id, ResultHeader(entry_id))
 
-    def delegate(self, entry: PendingEntry, entry_id: bytes) -> ExecutedBatch:
+    def delegate(self, entry: PendingEntry, entry_id: bytes) -> Proposal:
         """Pause, and return the proposal that carries a batch to its newer node."""
-        batch = entry.batch
+        batch = entry.first
         delegation = Delegation(
-            entry.newer_nid,
-            batch.incarnation,
-            batch.start,
-            batch.batch,
+            batch.newer_nid,
+            batch.id.incarnation,
+            batch.id.start,
+            batch.id.number,
             batch.count,
-            batch.schema_checksum,
+            batch.sent_checksum,
             batch.payload,
         )
         header = ResultHeader(entry_id, results=packb([*delegation]))
@@ -111,28 +119,26 @@ class Handoff:
         # We name the entry after the newer node, because consensus tells a node at once when one of
         # its own entries is committed. No session has the start 0, so it matches no real batch.
         incarnations = {member.nid: member.incarnation for member in self._applier.members.members}
-        name = BatchId(incarnations.get(entry.newer_nid, 0), start=0, number=0)
-        return self._pause_for(entry, name, header)
+        return self._pause_for(entry, batch_id(incarnations.get(batch.newer_nid, 0), 0, 0), header)
 
-    def _pause_for(self, entry: PendingEntry, name: BatchId, header: ResultHeader) -> ExecutedBatch:
-        entry.hand_off(name, header)
+    def _pause_for(self, entry: PendingEntry, name: BatchId, header: ResultHeader) -> Proposal:
         self.extend_pause()
         self._loop.call_later(SILENCE_SECONDS_MAX, self._check_pause, entry)
-        return entry.proposal
+        return entry.hand_off(name, header)
 
     def extend_pause(self) -> None:
         """Keep waiting, because the other node has reported that it is busy with a slow call."""
         self._paused_until = self._loop.time() + SILENCE_SECONDS_MAX
 
     def _check_pause(self, entry: PendingEntry) -> None:
-        if entry.phase != HANDED_OFF:
+        if not entry.is_handed_off():
             return
         if self._loop.time() < self._paused_until:
             self._loop.call_at(self._paused_until, self._check_pause, entry)
             return
 
-        if entry.newer_nid:
-            self._rollout.shun(entry.newer_nid)
+        if entry.first.newer_nid:
+            self._rollout.shun(entry.first.newer_nid)
         self._pipeline.handoff_timed_out()
         self._run_soon()
 
@@ -146,32 +152,20 @@ class Handoff:
         self._pipeline.handoff_arrived(batch)
         return True
 
-    def _delegated_batch(self, header: ResultHeader) -> BatchToExecute | None:
+    def _delegated_batch(self, header: ResultHeader) -> PendingBatch | None:
         sent = Delegation._make(unpackb(header.results))
-        self._note_if_ours(BatchId(sent.incarnation, sent.start, sent.batch))
-        if sent.nid != self._nid:
-            return None
-        return BatchToExecute(
-            sent.incarnation,
-            sent.start,
-            sent.batch,
-            sent.commands,
-            sent.schema_checksum,
-            sent.payload,
-        )
+        self._note_if_ours(batch_id(sent.incarnation, sent.start, sent.batch))
+        return received_batch(BatchToExecute(*sent[1:])) if sent.nid == self._nid else None
 
-    def _returned_batch(self, batch_id: BatchId) -> BatchToExecute | None:
-        pending = None if self._pipeline.is_leader else self._note_if_ours(batch_id)
-        if pending is None:
-            return None
-        return batch_to_execute(batch_id.incarnation, batch_id.start, pending)
+    def _returned_batch(self, name: BatchId) -> PendingBatch | None:
+        pending = None if self._pipeline.is_leader else self._note_if_ours(name)
+        return None if pending is None else own_batch(name.incarnation, name.start, pending)
 
-    def _note_if_ours(self, batch_id: BatchId) -> NumberedBatch | None:
+    def _note_if_ours(self, name: BatchId) -> SentBatch | None:
         """If a batch that was handed off is pending on this node, tell our router and return it."""
-        is_our_node = batch_id.incarnation == self._applier.incarnation
-        if not is_our_node or batch_id.start != self._proposer.start:
+        if name.incarnation != self._applier.incarnation or name.start != self._proposer.start:
             return None
-        pending = self._proposer.find_sent(batch_id.number)
+        pending = self._proposer.find_sent(name.number)
         if pending is not None:
-            self._proposer.router.batch_handed_off(batch_id.number)
+            self._proposer.router.batch_handed_off(name.number)
         return pending

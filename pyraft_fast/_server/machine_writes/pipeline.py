@@ -18,21 +18,13 @@ These always hold:
 - Any batch may be dropped, because its own node sends it again until it is applied.
 """
 
-from collections import deque
 from typing import Final
 
 from pyraft_fast._base.limits import KIB, MIB
 from pyraft_fast._commands.envelope import NumberedWrite
-from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
-from pyraft_fast._server.machine_writes.entry import (
-    ENDED,
-    HANDED_OFF,
-    OPEN,
-    PROPOSED,
-    BatchId,
-    PendingEntry,
-    is_same_session,
-)
+from pyraft_fast._native._entry import has_payload
+from pyraft_fast._server.machine_writes.apply import ChangeSet, OwnEntries
+from pyraft_fast._server.machine_writes.entry import BatchId, PendingBatch, PendingEntry, Proposal
 from pyraft_fast._server.writes.sessions import Sessions
 from pyraft_fast._store.computed import ResultHeader
 from pyraft_fast._store.results import StoreChange
@@ -44,98 +36,102 @@ OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so
 EXPIRIES_MAX: Final = 50  # after so many expired results, a batch waits until it is sent again
 
 
-class MachineWritePipeline:
+class MachineWritePipeline(OwnEntries):
     """The queued batches and the entries in flight. `sessions` shows which batches are applied."""
 
     def __init__(self, sessions: Sessions) -> None:
         self._sessions = sessions
-        self._queue: dict[BatchId, PendingEntry] = {}  # in the order in which they will start
-        self._in_flight: deque[PendingEntry] = deque()
+        self._queue: list[PendingBatch] = []  # in the order in which they will start
+        self._in_flight: list[PendingEntry] = []
         self._is_timer_round_over = False
         self.is_leader = False
 
     def is_empty(self) -> bool:
         return not (self._queue or self._in_flight)
 
-    def newest(self) -> PendingEntry:
-        """The newest entry in flight. There must be one."""
-        return self._in_flight[-1]
-
-    def newest_phase(self) -> str:
-        """The phase of the newest entry in flight, or ENDED if there is none."""
-        return self.newest().phase if self._in_flight else ENDED
+    def newest(self) -> PendingEntry | None:
+        """The newest entry in flight, if there is any."""
+        return self._in_flight[-1] if self._in_flight else None
 
     # Batches arrive, and leaders change
 
-    def batch_arrived(self, batch: BatchToExecute, is_local: bool) -> bool:
+    def batch_arrived(self, batch: PendingBatch, is_local: bool) -> bool:
         """Queue a batch, which `is_local` if it comes from our proposer. False unless we lead."""
         if not self.is_leader:
             return False
-        entry = PendingEntry(batch)
         # Back-pressure may delay the rest of a round, which must not overtake the skipped timers.
         if is_local and self._is_timer_round_over:
-            entry.skip_timers()
-        self._queue[entry.batch_id] = entry
+            batch.skip_timers()
+        self._enqueue(batch)
         return True
 
-    def handoff_arrived(self, batch: BatchToExecute) -> None:
+    def handoff_arrived(self, batch: PendingBatch) -> None:
         """Queue a batch that the leader has left to this follower, to run on the applied state."""
         self._drop_in_flight()
-        entry = PendingEntry(batch)
-        self._queue[entry.batch_id] = entry
+        self._enqueue(batch)
+
+    def _enqueue(self, batch: PendingBatch) -> None:
+        """Add a batch at the end of the queue, or in place of an earlier copy."""
+        for at in range(len(self._queue)):
+            queued = self._queue[at]
+            if queued.id.is_same(batch.id):
+                self._queue[at] = batch
+                return
+        self._queue.append(batch)
 
     def leadership_changed(self, is_leader: bool) -> None:
         """Forget everything, even half a batch. All nodes resend after a change of leader."""
         self.is_leader = is_leader
-        self._queue.clear()
+        self._queue = []
         self._drop_in_flight()
 
     # A batch starts
 
-    def next_queued(self) -> PendingEntry | None:
+    def next_queued(self) -> PendingBatch | None:
         """The batch whose turn it is, or None if none may start. It stays until `dequeue`."""
         if not self._queue or self.has_barrier():
             return None
         change_bytes = 0
         for entry in self._in_flight:
             change_bytes += entry.change_bytes
-        if change_bytes > IN_FLIGHT_BYTES_MAX:
-            return None
-        return next(iter(self._queue.values()))
+        return None if change_bytes > IN_FLIGHT_BYTES_MAX else self._queue[0]
 
     def has_barrier(self) -> bool:
-        return len(self._in_flight) > 0 and self.newest().is_barrier
+        newest = self.newest()
+        return newest is not None and newest.is_barrier
 
-    def is_duplicate(self, queued: PendingEntry) -> bool:
+    def is_duplicate(self, queued: PendingBatch) -> bool:
         """Whether a batch must not run, because it is in flight or can no longer take effect."""
         for entry in self._in_flight:
-            if queued.batch_id in entry.batch_ids:
-                return True
-        return self._distance(queued.batch_id) < 1
+            for batch in entry.batches:
+                if batch.id.is_same(queued.id):
+                    return True
+        return self._distance(queued.id) < 1
 
-    def admit(self, queued: PendingEntry, has_only_calls: bool) -> bool:
-        """Choose the form of a batch's entry. Returns False if the batch has to wait.
+    def admit(self, queued: PendingBatch) -> bool:
+        """Choose the form of a tallied batch's entry. Returns False if the batch has to wait.
 
         A batch that changes the meaning of calls starts only when nothing else is in flight.
         """
         if queued.changes_meaning and self._in_flight:
             return False
         # The batches of a change set count together or not at all, so each must be in its turn.
-        is_plain = has_only_calls and not queued.is_barrier
-        queued.choose_entry_kind(is_plain and self._follows_in_order(queued))
+        queued.choose_form(queued.has_only_calls and self._follows_in_order(queued.id, None))
         return True
 
-    def may_join(self, queued: PendingEntry, is_rollout: bool) -> bool:
-        """Whether a batch may join the newest entry. In a rollout, the nodes' programs differ."""
-        return self.newest_phase() == OPEN and self._may_share(queued, is_rollout)
+    def entry_to_join(self, queued: PendingBatch, is_rollout: bool) -> PendingEntry | None:
+        """The open entry, if a batch may join it. In a rollout, the nodes' programs differ."""
+        newest = self.newest()
+        is_open = newest is not None and newest.is_open()
+        return newest if is_open and self._may_share(queued, is_rollout) else None
 
-    def _may_share(self, entry: PendingEntry, is_rollout: bool) -> bool:
-        if is_rollout or not (entry.is_change_set and self.is_leader):
+    def _may_share(self, batch: PendingBatch, is_rollout: bool) -> bool:
+        if is_rollout or not (batch.is_change_set and self.is_leader):
             return False
         # A repeated batch may be the reason why its entry was skipped, and must not spoil another.
-        if entry.is_repeated or entry.is_barrier or entry.skips_timers:
+        if batch.is_repeated or batch.skips_timers:
             return False
-        return entry.payload_bytes < OPEN_BYTES_MAX
+        return len(batch.payload) < OPEN_BYTES_MAX
 
     def next_base(self, state_id: bytes) -> bytes:
         """The id that the state, which is now `state_id`, will have after the entries in flight."""
@@ -148,53 +144,64 @@ class MachineWritePipeline:
         """Put an entry in flight. The driver does so after its first time slice."""
         self._in_flight.append(entry)
 
-    def dequeue(self, taken: PendingEntry) -> None:
+    def dequeue(self, taken: PendingBatch) -> None:
         """Remove a batch that has started, has joined an entry, or is a duplicate.
 
         The rest of its session moves to the back. So the nodes take turns, and none of them times
         out behind another's backlog.
         """
-        del self._queue[taken.batch_id]
+        self._queue.remove(taken)
         if len(self._queue) > 1:
-            for batch_id in list(self._queue):
-                if is_same_session(batch_id, taken.batch_id):
-                    self._queue[batch_id] = self._queue.pop(batch_id)
+            self._queue += self._take_session(taken.id)
+
+    def _take_session(self, member: BatchId) -> list[PendingBatch]:
+        """Remove a session's batches from the queue, and return them."""
+        taken = []
+        others = []
+        for batch in self._queue:
+            if batch.id.has_session_of(member):
+                taken.append(batch)
+            else:
+                others.append(batch)
+        self._queue[:] = others
+        return taken
 
     # Calls run
 
     def changes_seen_by(self, running: PendingEntry) -> list[list[list[StoreChange]]]:
         """The changes that an entry's next call must see on top of the stored state, by entry."""
-        earlier = []
+        seen = []
         for entry in self._in_flight:
             if entry is not running:
-                earlier.append(entry.changes)
-        return [*earlier, running.changes]
+                seen.append(entry.changes)
+        if running.changes:
+            seen.append(running.changes)
+        return seen
 
     def is_number_in_flight(self, running: PendingEntry, write: NumberedWrite) -> bool:
         """Whether a result that is not applied yet has used up or passed a RAFT.ONCE number."""
         for entry in self._in_flight:
-            if entry.once_numbers.get(write.session, 0) >= write.number:
+            if entry.has_used(write):
                 return True
-        return running.once_numbers.get(write.session, 0) >= write.number
+        return running.has_used(write)
 
     def holds_up_others(self, running: PendingEntry) -> bool:
         """Whether any other write is waiting for the current call of an entry."""
         if not self.is_leader:  # the leader has paused its whole queue for this handoff
             return True
-        if running.batch.count > 1 or len(running.batches) > 1:
+        if running.first.count > 1 or len(running.batches) > 1:
             return True
-        return bool(self._queue.keys() - {running.batch_id})  # a copy of itself does not count
+        for batch in self._queue:  # noqa: SIM110 - a cdef method cannot have a generator
+            if not batch.id.is_same(running.first.id):  # a copy of itself does not count
+                return True
+        return False
 
     def calls_finished(self, entry: PendingEntry, is_rollout: bool) -> bool:
         """Leave an entry open if it has room for more. After False, it must be sealed now."""
-        execution = entry.execution
-        is_full = (
-            entry.payload_bytes + execution.results_bytes >= OPEN_BYTES_MAX
-            or len(execution.calls) >= OPEN_CALLS_MAX
-        )
-        if is_full or not self._may_share(entry, is_rollout):
+        is_full = entry.size_bytes >= OPEN_BYTES_MAX or len(entry.calls) >= OPEN_CALLS_MAX
+        if is_full or entry.is_barrier or not self._may_share(entry.first, is_rollout):
             return False
-        entry.enter(OPEN)
+        entry.leave_open()
         return True
 
     def timer_round_began(self) -> None:
@@ -207,13 +214,19 @@ class MachineWritePipeline:
         They get no result and stay due, so the next round calls them behind the waiting writes.
         """
         self._is_timer_round_over = True
-        for entry in (running, *self._queue.values()):
-            entry.skip_timers()
+        for batch in (running.first, *self._queue):
+            batch.skip_timers()
 
     # Entries come back through the log
 
+    def change_set_of(self, record: bytes | memoryview) -> ChangeSet | None:
+        for entry in self._in_flight:
+            proposal = entry.proposal
+            if proposal is not None and has_payload(record, proposal.payload):
+                return entry.change_set
+        return None
+
     def errors_of(self, entry_id: bytes) -> dict[int, RaftException]:
-        """The exceptions of an entry's calls by position, if they were raised on this node."""
         for entry in self._in_flight:
             if entry.header is not None and entry.header.id == entry_id:
                 return entry.errors
@@ -222,8 +235,8 @@ class MachineWritePipeline:
     def entries_applied(self, state_id: bytes) -> bool:
         """Forget the entries that are done. Returns True if the others had to start over."""
         while self._in_flight and self._is_done(self._in_flight[0]):
-            entry = self._in_flight.popleft()
-            entry.enter(ENDED)
+            entry = self._in_flight.pop(0)
+            entry.end()
 
         # If the oldest results do not build on the applied state, something else has changed the
         # machines. They are going to be skipped, and we need not wait for that.
@@ -243,42 +256,43 @@ class MachineWritePipeline:
         """
         for entry in self._in_flight:
             ours = entry.header
+            first = entry.first.id
             is_this_attempt = ours is not None and header is not None and header.id == ours.id
-            if not (is_this_attempt or entry.batch_id == name) or self._is_done(entry):
+            if not (is_this_attempt or first.is_same(name)) or self._is_done(entry):
                 continue
 
             if ours is None:
                 # Without a header, copies cannot be told apart. If each of 50 old copies made all
                 # 50 batches start over, the log would never catch up. So only a gap counts.
-                if self._follows_in_order(entry):
+                if self._follows_in_order(first, entry):
                     return False
-            elif not is_this_attempt and entry.phase != HANDED_OFF:
+            elif not is_this_attempt and not entry.is_handed_off():
                 continue  # only the results of a handoff come under another id than ours
             elif ours.has_expired(time_ms):
                 entry.results_expired(time_ms)
 
-            is_behind_gap = self._distance(entry.batch_id) > 1
-            self._start_over(entry.batch_id if is_behind_gap else None)
+            self._start_over(first if self._distance(first) > 1 else None)
             return True
         return False
 
-    def proposals_lost(self) -> list[ExecutedBatch]:
+    def proposals_lost(self) -> list[Proposal]:
         """Return the proposals to repeat, since Raft may have refused some. No call runs again."""
         proposals = []
         for entry in self._in_flight:
             entry.forget_sent_part()
-            if entry.phase in (PROPOSED, HANDED_OFF):
+            if entry.proposal is not None and (entry.is_proposed() or entry.is_handed_off()):
                 proposals.append(entry.proposal)
         return proposals
 
     def handoff_timed_out(self) -> None:
         """Stop waiting for the node that was to execute the newest entry."""
-        entry = self.newest()
-        if entry.newer_nid:  # another newer node can take the batch, or else this one
+        entry = self._in_flight[-1]
+        if entry.first.newer_nid:  # another newer node can take the batch, or else this one
             self._start_over(None)
         else:  # only its own node can run it, and sends it again if it is alive
-            self._in_flight.pop().enter(ENDED)
-            self._drop_queued_session(entry.batch_id)
+            self._in_flight.pop()
+            entry.end()
+            self._take_session(entry.first.id)
 
     def _start_over(self, behind_gap: BatchId | None) -> None:
         """Drop all results, and queue their batches again. A follower leaves that to the leader.
@@ -286,62 +300,58 @@ class MachineWritePipeline:
         `behind_gap` is a batch that came before its turn. Unless we have the batch that its session
         needs next, we drop that session's batches, which would only be skipped over and over.
         """
-        waiting = {}
+        queued = self._queue
+        self._queue = []
         for entry in self._in_flight:
             if self.is_leader and entry.expiries < EXPIRIES_MAX:
-                for attempt in entry.next_attempts():
-                    waiting[attempt.batch_id] = attempt
+                self._queue += entry.next_attempts()
         self._drop_in_flight()
+        for batch in queued:
+            self._enqueue(batch)
 
         # Sorting puts each session's batches in order, and lets the sessions take turns.
-        waiting.update(self._queue)
-        distances = {batch_id: self._distance(batch_id) for batch_id in waiting}
-        in_order = sorted(waiting, key=distances.__getitem__)
-        self._queue = {batch_id: waiting[batch_id] for batch_id in in_order}
-
+        self._queue.sort(key=getattr(self, "_rank"))  # noqa: B009 - a cpdef method
         if behind_gap is not None:
-            for batch_id, distance in distances.items():
-                if distance == 1 and is_same_session(batch_id, behind_gap):
+            for batch in self._queue:
+                if batch.id.has_session_of(behind_gap) and self._distance(batch.id) == 1:
                     return
-            self._drop_queued_session(behind_gap)
+            self._take_session(behind_gap)
 
     def _drop_in_flight(self) -> None:
-        while self._in_flight:
-            self._in_flight.pop().enter(ENDED)
-
-    def _drop_queued_session(self, member: BatchId) -> None:
-        for batch_id in list(self._queue):
-            if is_same_session(batch_id, member):
-                del self._queue[batch_id]
+        for entry in self._in_flight:
+            entry.end()
+        self._in_flight = []
 
     # Sessions
 
-    def _distance(self, batch_id: BatchId) -> int:
+    def _distance(self, batch: BatchId) -> int:
         """1 for the batch that its session needs next, 2 for the one after, and so on.
 
         It is less than 1 if the batch is applied already, or if its session is over.
         """
-        return self._sessions.distance(batch_id.incarnation, batch_id.start, batch_id.number)
+        return self._sessions.distance(batch.incarnation, batch.start, batch.number)
+
+    def _rank(self, batch: PendingBatch) -> int:
+        return self._distance(batch.id)
 
     def _is_done(self, entry: PendingEntry) -> bool:
         """Whether none of an entry's batches can take effect any more."""
-        for batch_id in entry.batch_ids:  # noqa: SIM110 - a cdef method cannot have a generator
-            if self._distance(batch_id) >= 1:
+        for batch in entry.batches:  # noqa: SIM110 - a cdef method cannot have a generator
+            if self._distance(batch.id) >= 1:
                 return False
         return True
 
-    def _follows_in_order(self, entry: PendingEntry) -> bool:
-        """Whether all earlier batches of its session are applied, or are in flight before it."""
-        distance = self._distance(entry.batch_id)
-        if distance <= 1:
-            return True
+    def _follows_in_order(self, later: BatchId, own_entry: PendingEntry | None) -> bool:
+        """Whether all earlier batches of a session are applied, or are in flight before this one.
 
-        number = entry.batch_id.number
-        missing = set(range(number - distance + 1, number))
-        for earlier in self._in_flight:
-            if earlier is entry:
+        `own_entry` is the entry of the batch, unless that is still queued.
+        """
+        missing_count = self._distance(later) - 1
+        for entry in self._in_flight:
+            if entry is own_entry:
                 break
-            for batch_id in earlier.batch_ids:
-                if is_same_session(batch_id, entry.batch_id):
-                    missing.discard(batch_id.number)
-        return not missing
+            for batch in entry.batches:  # no batch is in flight twice
+                is_earlier = batch.id.has_session_of(later) and batch.id.number < later.number
+                if is_earlier and self._distance(batch.id) >= 1:
+                    missing_count -= 1
+        return missing_count <= 0

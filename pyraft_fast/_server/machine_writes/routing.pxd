@@ -1,19 +1,26 @@
 cimport cython
 
 from pyraft_fast._commands.envelope cimport inner_command, is_wrapped
-from pyraft_fast._commands.machine_call cimport trace_of
+from pyraft_fast._commands.machine_call cimport machine_call, trace_of
 
 cdef Py_ssize_t BATCH_CALLS_MAX
-cdef long long CHECKSUM_START
+cdef object SYSTEM_TARGET
+cdef dict _names
+
+cpdef str name_of(spelling)
 
 
 @cython.final
 cdef class BatchedCall:
+    cdef readonly str name
     cdef readonly object words, envelope
+    cdef readonly long long position
+
+    cdef trace(self, traceparent)
 
 
 @cython.locals(call=BatchedCall)
-cdef BatchedCall _batched_call(words, envelope)
+cdef BatchedCall _batched_call(words, envelope, long long position)
 
 
 cdef class CallTally:
@@ -25,18 +32,14 @@ cdef class CallTally:
     cdef clear_tally(self)
     cdef bint needs_leader(self) noexcept
     cdef bint must_close(self) noexcept
-    cdef tally(self, long long target, words, dict checksums, dict calls, position)
-    cdef _tally_system_command(self, words, dict checksums, dict calls, position)
-    cdef _count(self, long long checksum, words, envelope, dict calls, position)
-
-
-cpdef batch_to_execute(incarnation, start, batch)
+    cdef tally(self, long long target, words, dict checksums, list calls, long long position)
+    cdef _tally_system_command(self, words, dict checksums, list calls, long long position)
+    cdef _count(self, long long checksum, words, envelope, list calls, long long position)
 
 
 @cython.final
 cdef class BatchRouter:
     cdef dict _checksums
-    cdef readonly object send_to_leader
     cdef readonly bint is_via_leader, sends_one_at_a_time
     cdef unsigned long long _via_leader_until, _handed_off_number
 

@@ -15,13 +15,11 @@ adds up its own checksum for the same calls. If the two differ, the nodes run di
 and `handoff` decides who executes the batch.
 """
 
-from collections.abc import Callable
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
-from pyraft_fast._commands.machine_call import trace_of
+from pyraft_fast._commands.machine_call import BATCH, machine_call, trace_of
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
-from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._store.agreement import AGREE, unpinned
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.watches import EXEC
@@ -38,21 +36,39 @@ BATCH_CALLS_MAX: Final = 64
 CHECKSUM_START: Final = 1
 
 
+NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
+_names: Final[dict[str, str]] = {}
+
+
+def name_of(spelling: str) -> str:
+    """A command's name in lower case, without a pinned version."""
+    name = _names.get(spelling)
+    if name is None:
+        name = unpinned(spelling.lower())
+        if len(_names) < NAMES_MAX:
+            _names[spelling] = name
+    return name
+
+
 class BatchedCall:
-    """A call that was found in a batch."""
+    """A call that was found in a batch, with all that the leader looks up to run it."""
 
-    words: list[Any]  # its name and arguments
+    name: str  # see `name_of`
+    words: list[Any]  # its name as it was sent, and its arguments
     envelope: list[Any] | None  # the whole RAFT.ONCE command, if the call came inside one
+    position: int  # among the commands of its batch
+
+    def trace(self, traceparent: str | None) -> None:
+        """Let the call run inside its caller's trace."""
+        self.words = machine_call(self.words, BATCH, traceparent)
 
 
-# The calls of a batch, by their positions among its commands.
-Calls: TypeAlias = "dict[int, BatchedCall]"
-
-
-def _batched_call(words: list[Any], envelope: list[Any] | None) -> BatchedCall:
+def _batched_call(words: list[Any], envelope: list[Any] | None, position: int) -> BatchedCall:
     call = BatchedCall.__new__(BatchedCall)
+    call.name = name_of(words[0])
     call.words = words
     call.envelope = envelope
+    call.position = position
     return call
 
 
@@ -79,7 +95,12 @@ class CallTally:
         return self.call_count >= BATCH_CALLS_MAX or self.has_watched_call
 
     def tally(
-        self, target: int, words: Any, checksums: dict[str, int], calls: Calls | None, position: int
+        self,
+        target: int,
+        words: Any,
+        checksums: dict[str, int],
+        calls: list[BatchedCall] | None,
+        position: int,
     ) -> None:
         """Count one command. If `calls` is given, add whatever the leader has to run to it.
 
@@ -101,12 +122,12 @@ class CallTally:
             name = str(words[0])
             checksum = checksums.get(name)
             if checksum is None:
-                checksum = checksums.get(unpinned(name.lower()))
+                checksum = checksums.get(name_of(name))
             if checksum is not None:
                 self._count(checksum, words, envelope, calls, position)
 
     def _tally_system_command(
-        self, words: Any, checksums: dict[str, int], calls: Calls | None, position: int
+        self, words: Any, checksums: dict[str, int], calls: list[BatchedCall] | None, position: int
     ) -> None:
         name = words[0]
         if name == EXEC:
@@ -119,20 +140,20 @@ class CallTally:
             self.changes_meaning = True
             # This step runs the program's `migrate`, so it needs a result as a call does.
             if calls is not None and name == COMPUTED_STEP:
-                calls[position] = _batched_call(words, None)
+                calls.append(_batched_call(words, None, position))
 
     def _count(
         self,
         checksum: int,
         words: list[Any],
         envelope: list[Any] | None,
-        calls: Calls | None,
+        calls: list[BatchedCall] | None,
         position: int,
     ) -> None:
         self.schema_checksum += checksum
         self.call_count += 1
         if calls is not None:
-            calls[position] = _batched_call(words, envelope)
+            calls.append(_batched_call(words, envelope, position))
 
     def add_trace(self, position: int, traceparent: str) -> None:
         """Let the leader run the call at `position` inside its caller's trace."""
@@ -141,56 +162,14 @@ class CallTally:
         self.traces[position] = traceparent
 
 
-class NumberedBatch(Protocol):
-    """A batch that the proposer has numbered, and keeps until it is applied."""
-
-    number: int
-    count: int
-    schema_checksum: int
-    has_calls: bool
-    traces: bytes
-
-    @property
-    def payload(self) -> bytes:
-        """Its encoded commands."""
-
-    @property
-    def has_timed_out(self) -> bool:
-        """Whether its callers have been told that the outcome is unknown."""
-
-
-def batch_to_execute(incarnation: int, start: int, batch: NumberedBatch) -> BatchToExecute:
-    """Build the message that takes a batch of the given session to the leader.
-
-    A batch with calls is sent without any commands once it has timed out, since one of the calls
-    may have hung the last leader. It cannot be left out, because a session allows no gaps. If the
-    full copy is still on its way, whichever of the two is applied first counts.
-    """
-    if batch.has_timed_out and batch.has_calls:
-        return BatchToExecute(incarnation, start, batch.number, 0, CHECKSUM_START, b"")
-    return BatchToExecute(
-        incarnation,
-        start,
-        batch.number,
-        batch.count,
-        batch.schema_checksum,
-        batch.payload,
-        batch.traces,
-    )
-
-
 class BatchRouter:
     """Tells the proposer which way its batches take. The proposer reports each of them here.
 
     `checksums` is the executor's dict of schema checksums, which is empty without machines.
-    `send_to_leader` takes the start number of this node's session, and a batch.
     """
 
-    def __init__(
-        self, checksums: dict[str, int], send_to_leader: Callable[[int, NumberedBatch], None]
-    ) -> None:
+    def __init__(self, checksums: dict[str, int]) -> None:
         self._checksums = checksums
-        self.send_to_leader = send_to_leader
 
         # While this is set, all batches go to the leader's pipeline.
         self.is_via_leader = False

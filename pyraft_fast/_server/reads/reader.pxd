@@ -30,8 +30,8 @@ cdef class Reader:
     cdef public list postponed
     cdef public bint reading
 
-    cdef _enter_time(self, now_ms)
-    cdef _leave_time(self, before_ms)
+    cdef enter_time(self, now_ms)
+    cdef leave_time(self, before_ms)
     cpdef read(self, Requester requester, BoundCommand command, words)
     @cython.locals(read_level=ReadMode)
     cdef ReadGroup join(self, Requester requester, BoundCommand command, words, ReadGroup group)

@@ -15,10 +15,10 @@ a row were no-ops, and then treat all as no-ops. Each wrong guess cancels 16 rig
 
 from typing import Any, Final
 
-from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.data.quick_reads import ELEMENTS_MAX
 from pyraft_fast._commands.gate import still_loading
 from pyraft_fast._commands.noop import RUN_HERE
+from pyraft_fast._commands.running_loop import set_loop
 from pyraft_fast._native._ahead import warm_reads
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
@@ -89,19 +89,15 @@ class Reader:
         finally:
             self.alone = False
 
-    def at_time(self, now_ms: int) -> TimedRead:
-        """For a `with` block that reads the data as they are at `now_ms`, under their lock."""
-        return TimedRead(self, now_ms)
-
-    def _enter_time(self, now_ms: int) -> int:
-        """Lock the data and set their clock. Returns the time to give to `_leave_time`."""
+    def enter_time(self, now_ms: int) -> int:
+        """Lock the data and set their clock. Returns the time to give to `leave_time`."""
         self._lock_data()
         before_ms = self.host.store.now_ms
         self._begin_read(now_ms)
         self.reading = True
         return before_ms
 
-    def _leave_time(self, before_ms: int) -> None:
+    def leave_time(self, before_ms: int) -> None:
         self._begin_read(before_ms)
         self.reading = False
         self._unlock_data()
@@ -186,9 +182,10 @@ class Reader:
         """Set up what all reads of a run need, and answer some of them."""
         # A machine's read would otherwise hide the loop itself, which takes system calls.
         hides_loop = run.is_for_machines and len(run.commands) - run.done > 1
+        loop = None
         if hides_loop:
             self.output.send()
-            running_loop.hidden.hide()
+            loop = set_loop(None)
 
         self.reading = True
         self._lock_data()
@@ -200,7 +197,7 @@ class Reader:
             self._unlock_data()
             self.reading = False
             if hides_loop:
-                running_loop.hidden.restore()
+                set_loop(loop)
 
     def _answer_reads(self, requester: Requester, run: ReadRun) -> None:
         """Answer a run's reads until it ends, the output is large, or a no-op needs the log."""
@@ -368,18 +365,3 @@ class Reader:
             return command.noop(self.host, words) is not NotImplemented
         finally:
             self._begin_read(now_ms)
-
-
-class TimedRead:
-    """The context manager of `Reader.at_time`."""
-
-    def __init__(self, reader: Reader, now_ms: int) -> None:
-        self._reader = reader
-        self._now_ms = now_ms
-        self._before_ms = 0
-
-    def __enter__(self) -> None:
-        self._before_ms = self._reader._enter_time(self._now_ms)
-
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        self._reader._leave_time(self._before_ms)

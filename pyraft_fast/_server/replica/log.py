@@ -71,7 +71,7 @@ class LogSubsystem(Subsystem):
             host.store,
             versions.executor,
             paths.sessions,
-            paths.pipeline.errors_of,
+            paths.pipeline,
             owner.entry_skipped,
         )
         self.applier = Applier(

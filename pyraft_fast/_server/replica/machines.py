@@ -54,7 +54,6 @@ class MachineSubsystem(Subsystem):
             paths.reader,
             self.supervisor,
             make_failure=agreement.dispatch_table.make_failure,
-            may_execute=cluster.availability.may_compute,
             apply_soon=resume_log,
         )
         self.leader_watch = LeaderWatch(

@@ -6,7 +6,7 @@ from pyraft_fast._ipc.pipe import Ready
 from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
-from pyraft_fast._server.machine_writes.routing import BatchRouter, NumberedBatch
+from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
@@ -23,9 +23,6 @@ class PathOwner(Protocol):
     def resume_senders(self) -> None:
         """Go on with the clients whose commands had to wait."""
 
-    def send_to_leader(self, start: int, batch: NumberedBatch) -> None:
-        """Have the leader run a batch that has writes of machines."""
-
 
 class PathSubsystem(Subsystem):
     """Owns the write path and the read path."""
@@ -41,7 +38,7 @@ class PathSubsystem(Subsystem):
         self._link = context.link
         self._dispatch_table = agreement.dispatch_table
 
-        router = BatchRouter(agreement.versions.executor.schema_checksums, owner.send_to_leader)
+        router = BatchRouter(agreement.versions.executor.schema_checksums)
         self.proposer = Proposer(loop, senders, owner.resume_senders, sweep_soon, router)
         self.sessions = Sessions()
         self.pipeline = MachineWritePipeline(self.sessions)

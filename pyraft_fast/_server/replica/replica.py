@@ -36,7 +36,6 @@ from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.link.link import Link, Spawn
-from pyraft_fast._server.machine_writes.routing import NumberedBatch
 from pyraft_fast._server.memory.limit import MemoryOwner
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.checks import CheckSubsystem
@@ -149,6 +148,7 @@ class Replica:
         )
         self.flush_replies = self.turn.flush_replies
         paths.read_queue.attach(self.turn)
+        paths.proposer.attach_pipeline(machines.driver.send_to_leader, self.turn.run_machine_writes)
         self._sweeper = Sweeper(
             context,
             paths,
@@ -319,7 +319,7 @@ class Replica:
             self._owner.open()
 
     def _role(self, now: RoleStatus) -> None:
-        self.machines.driver.role_reported(now.role == "leader")
+        self.machines.driver.role_reported(now)
         self.cluster.roles.report(now)
 
     def _resend(self) -> None:
@@ -441,7 +441,7 @@ class Replica:
         self.machines.driver.entry_skipped(head, header)
 
     def availability_changed(self) -> None:
-        self.machines.driver.wake()
+        self.machines.driver.set_available(self.cluster.availability.may_compute())
 
     def caught_up_changed(self) -> None:
         self._owner.caught_up_changed()
@@ -488,9 +488,6 @@ class Replica:
 
     def save_copy(self, saved: Future, path: str) -> bool:
         return self.log.saving.save_copy(saved, path)
-
-    def send_to_leader(self, start: int, batch: NumberedBatch) -> None:
-        self.machines.driver.send_to_leader(start, batch)
 
     def answer_machine_write(self, node: object, words: Words) -> object:
         return self.log.applier.answer_machine_write(words)

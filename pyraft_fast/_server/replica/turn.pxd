@@ -6,6 +6,7 @@ from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.dispatch.output cimport OutputStage
 from pyraft_fast._server.dispatch.requester cimport flush_all
 from pyraft_fast._server.machine_writes.driver cimport MachineWriteDriver
+from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.state cimport ReplicaState
 
 cdef int KIND_READ
@@ -23,6 +24,7 @@ cdef class Turn:
     cdef MachineWriteDriver _machine_writes
     cdef object _monotonic, _store, _lock, _monitor, _running_digest, _stall, _deadline
     cdef object _expiry, _saving, _changes, _channels, _outcomes, _dispatch_table
+    cdef Reader _reader
     cdef object _roles, _availability, _loader
 
     cdef bint _may_apply(self) except -1

@@ -83,6 +83,7 @@ class Turn:
         self._running_digest = checks.monitor.running_digest
         self._stall = agreement.stall
         self._machine_writes = machine_writes
+        self._reader = paths.reader
         self._expiry = expiry
         self._saving = log.saving
         self._changes = store.changes
@@ -182,6 +183,20 @@ class Turn:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:
             self._saving.write_if_due()
+
+    def run_machine_writes(self) -> None:
+        """Run the calls that this node has just queued in its own pipeline.
+
+        They wait for a turn if anything is left to apply, since a call may read a key whose SET
+        another node has acknowledged. They also wait if a command is running.
+        """
+        consensus = self._state.consensus
+        is_free = not (self._taken.size or self._reader.reading or self._reader.alone)
+        if is_free and consensus is not None and self._may_apply() and consensus.sleep():
+            self._output.send()  # since a call may be slow
+            self._machine_writes.run()
+        else:
+            self.drain_soon()
 
     def _apply_failed(self, error: Exception) -> None:
         """Stand still before an entry that this program cannot run. Other errors are fatal."""

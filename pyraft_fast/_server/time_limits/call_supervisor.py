@@ -15,19 +15,19 @@ These guards are for mistakes and retries. Commands are trusted code, and there 
 import os
 import signal
 import traceback
-from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
-from zlib import crc32
+from collections.abc import Callable
+from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
 from pyraft_fast._ipc.call_mark import read_mark
 from pyraft_fast._ipc.system import System
-from pyraft_fast._native._entry import packb
-from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
+from pyraft_fast._native._entry import arguments_crc
+from pyraft_fast._native._system import MARK_BYTES, CallMark, alarm_seconds, report_crashes
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.machine_writes.routing import BatchedCall, name_of
 from pyraft_fast._server.time_limits.leader_watch import BUSY
 from pyraft_fast._server.time_limits.read_suspects import ReadSuspects
 from pyraft_fast._server.time_limits.suspects import (
@@ -41,7 +41,6 @@ from pyraft_fast._server.time_limits.suspects import (
 from pyraft_fast._server.time_limits.trials import Trials
 from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch, program_line
 from pyraft_fast._storage.names import NodeFile
-from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.computed import (
     CallGuard,
     Executor,
@@ -52,8 +51,6 @@ from pyraft_fast._store.computed import (
 from pyraft_fast._store.results import Result
 from pyraft_fast.errors import CommandError, RaftException
 
-T = TypeVar("T")
-NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
 READ_LIMIT_MS: Final = 0  # a mark with this time limit stands for a read
@@ -79,7 +76,6 @@ class CallSupervisor(CallGuard):
         self._executor = executor
         self._link = link
         self._system = system
-        self.term = term
         self.suspects = Suspects(system.monotonic, term)
         self.trials = Trials(settings, executor, self.suspects, system, self._convict)
         self._reads = ReadSuspects(self.suspects, system, self._announce)
@@ -89,13 +85,12 @@ class CallSupervisor(CallGuard):
         self._write_watch = write_watch
         self._mark = CallMark(bytearray(MARK_BYTES))
         self._serial = 0
-        self._names: dict[str, str] = {}
         self._log_at = 0.0
         self._limit_ms = 0  # for each of the calls that are running
         self._alarm_seconds = 0.0  # left of the process' alarm when the calls began
+        self._may_need_trials = False  # there are suspects, or trials without a collected verdict
         self._pid = os.getpid()
         self._is_forked = False  # this process is a child that the running write has forked
-        self._run_call = executor.run
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
@@ -150,6 +145,7 @@ class CallSupervisor(CallGuard):
         if self._write_watch.command:
             _, call = read_mark(self._mark)
             self.suspects.convict(CallId.of(call), is_endless=False)
+            self._may_need_trials = True
             self._announce()
 
     # Other nodes
@@ -192,32 +188,36 @@ class CallSupervisor(CallGuard):
         """
         return self._mark.term() > term
 
-    def begin(self, is_resumed: bool) -> None:
+    def begin(self, is_resumed: bool, now: float) -> None:
         """Start a time slice of calls, which `end` ends. `is_resumed` says that a batch goes on."""
-        self._write_watch.begin(True, is_resumed)
+        self._write_watch.begin(True, is_resumed, now)
         self._prepare_for_calls()
 
     def _prepare_for_calls(self) -> None:
-        self._alarm_seconds = signal.getitimer(signal.ITIMER_REAL)[0]
+        self._alarm_seconds = alarm_seconds()
         self._limit_ms = self._settings.write_seconds_max * 1000
+        self._may_need_trials = bool(self.suspects.known or self.trials.pending)
         report_crashes(self._mark.memory)
 
-    def end(self) -> None:
-        """Clean up after the calls."""
+    def end(self) -> float:
+        """Clean up after the calls, and return the time on the monotonic clock."""
         report_crashes(None)
         self._cancel_fatal_alarm()
-        self.trials.close_spare()
-        self._write_watch.end()
+        if self._may_need_trials:
+            self.trials.close_spare()
+        return self._write_watch.end()
 
     def _cancel_fatal_alarm(self) -> None:
         """Cancel a leftover alarm without a handler, which would end each leader in turn."""
-        seconds, _ = signal.getitimer(signal.ITIMER_REAL)
-        if seconds > self._alarm_seconds and signal.getsignal(signal.SIGALRM) == signal.SIG_DFL:
+        if (
+            alarm_seconds() > self._alarm_seconds
+            and signal.getsignal(signal.SIGALRM) == signal.SIG_DFL
+        ):
             signal.alarm(0)
 
     def run(
         self,
-        calls: Sequence[list[Any]],
+        calls: list[BatchedCall],
         index: int,
         failure: MakeFailure,
         is_alone: Callable[[], bool],
@@ -227,29 +227,30 @@ class CallSupervisor(CallGuard):
         After None, ask again soon. If the call is interrupted or fails its trial, the result is an
         error without changes. `is_alone` tells whether no other write is waiting for it.
         """
-        words = calls[index]
-        command, checksum = self._id_of(words)
+        call = calls[index]
+        command, checksum = self._id_of(call.name, call.words)
 
-        if self.suspects.known or self.trials.pending:
+        if self._may_need_trials:
             call_id = CallId(command, checksum)
 
             # The caller's node may be stuck in a dry run of this very call.
             if nid := self.suspects.node_stuck_in(call_id):
                 return self._executor.abort(stuck_error(command, nid))
             try:
-                if not self.trials.admits(call_id, calls, index, is_alone):
+                if not self.trials.admits(call_id, [call.words for call in calls], index, is_alone):
                     return None
             except RaftException as error:
                 return self._executor.abort(error)
 
         try:
-            return self._run_marked(command, checksum, self._run_call, words, failure)
+            result: Result = self._run_marked(command, checksum, None, call.words, failure)
         except Interrupted as error:
             return self._executor.abort(self._interrupted(CallId(command, checksum), error))
         except BaseException:  # this node stops, and the next leader must not do the same
             self.suspects.convict(CallId(command, checksum), is_endless=False)
             self._announce()
             raise
+        return result
 
     def dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
         """Try a write on its caller's node, to see whether it would change nothing or only wait.
@@ -257,13 +258,13 @@ class CallSupervisor(CallGuard):
         Returns its answer, or NotImplemented if it has to go to the leader. A suspect always goes
         there untried. Raises CommandError at the time limit.
         """
-        call_id = CallId(*self._id_of(words))
+        call_id = CallId(*self._id_of(name_of(words[0]), words))
         suspects = self.suspects
         began = self._system.monotonic()
         if suspects.known and (suspects.node_stuck_in(call_id) or suspects.limit_of(call_id, 0)):
             return NotImplemented
 
-        self._write_watch.begin(False)
+        self._write_watch.begin(False, False, began)
         self._prepare_for_calls()
         try:
             return self._run_marked(call_id.command, call_id.checksum, run, words, None)
@@ -272,8 +273,7 @@ class CallSupervisor(CallGuard):
             self._executor.abort(failure)
             raise failure from None
         finally:
-            self.end()
-            if self._system.monotonic() - began > QUICK_MS_MAX / 1000:
+            if self.end() - began > QUICK_MS_MAX / 1000:
                 # Say at once that the call has ended. Consensus would do so only at its next poll,
                 # and until then the leader would refuse the call as stuck.
                 self._link.send_note("", call_mark.RunningCall().encode())
@@ -288,7 +288,7 @@ class CallSupervisor(CallGuard):
             return run.read(words)
 
         try:
-            checksum = crc32(packb(words[1:]))
+            checksum = arguments_crc(words)
         except CommandError:  # Python objects, which no client has sent
             return self._read_watch.run(run, words)
         if self._stuck_reads or self._fatal_reads or self.suspects.known:
@@ -301,49 +301,39 @@ class CallSupervisor(CallGuard):
         finally:
             self._mark.clear()
 
-    def name_of(self, spelling: str) -> str:
-        """A command's name in lower case, without a pinned version."""
-        name = self._names.get(spelling)
-        if name is None:
-            name = unpinned(spelling.lower())
-            if len(self._names) < NAMES_MAX:
-                self._names[spelling] = name
-        return name
-
-    def _id_of(self, words: list[Any]) -> tuple[str, int]:
+    def _id_of(self, name: str, words: list[Any]) -> tuple[str, int]:
         """The fields of a call's `CallId`. Every write comes here, and a plain tuple is cheaper.
 
         A timer counts by its key and its command, since each attempt has another time.
         """
-        name = self.name_of(words[0])
         if name == COMPUTED_STEP:  # the switch runs the same code as the rehearsal of a migration
-            return self._id_of([f"{words[1]}.migrate"])
+            return name_of(f"{words[1]}.migrate"), arguments_crc([name])
         if self._executor.is_timer(words):
-            checksum = crc32(packb(words[:2]))
+            checksum = arguments_crc([name, *words[:2]])
             # Timers name their command from level 6 on. An earlier suspect keeps its old name.
             if words[4:] and (TIMER_FOR + name, checksum) not in self.suspects.known:
                 name = f"{name.partition('.')[0]}.{words[4]}"
             return TIMER_FOR + name, checksum
-        return name, crc32(packb(words[1:]))
+        return name, arguments_crc(words)
 
     def _run_marked(
         self,
         command: str,
         checksum: int,
-        run: Callable[..., T],
+        dry_run: Callable[[Any], Any] | None,
         words: list[Any],
-        failure: MakeFailure | None,
-    ) -> T:
-        """Call `run` with the mark set and the watchdog armed. Raises Interrupted.
+        failure: Any,
+    ) -> Any:
+        """Run a write with the mark set and the watchdog armed. Raises Interrupted.
 
-        A dry run takes no `failure`.
+        The executor runs it, with `failure`, unless a `dry_run` is given.
         """
         watch = self._write_watch
         self._serial += 1
         self._mark.set(self._serial, command, checksum, self._limit_ms)
         watch.call_began(command)
         try:
-            result = run(words) if failure is None else run(words, failure)
+            result = self._executor.run(words, failure) if dry_run is None else dry_run(words)
             if watch.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
                 raise Interrupted
             return result
@@ -367,6 +357,7 @@ class CallSupervisor(CallGuard):
         """Record a verdict, and return the caller's error."""
         is_new = call_id.command not in self.suspects.guilty_commands()
         self.suspects.convict(call_id, is_endless)
+        self._may_need_trials = True
         self._announce()
         text = f"{call_id.command} {what}; nothing changed"
         if self._is_log_due() or is_new:

@@ -1,5 +1,7 @@
 cimport cython
 
+cdef object get_ident
+
 
 cdef class Watch:
     cdef public object command
@@ -27,12 +29,14 @@ cdef class ReadWatch(Watch):
 @cython.final
 cdef class WriteWatch(Watch):
     cdef readonly str hung
-    cdef object _host, _link, _monotonic, _on_slow
+    cdef object _leases, _link, _monotonic, _on_slow
     cdef double _began, _reported_until
-    cdef bint _is_in_pipeline, _has_leases
+    cdef bint _is_in_pipeline
 
-    cpdef begin(self, bint is_in_pipeline, bint is_resumed=*)
+    cpdef begin(self, bint is_in_pipeline, bint is_resumed, double now)
     cdef call_began(self, command)
     cdef call_ended(self)
-    cpdef end(self)
+    @cython.locals(now=double, is_slow=bint)
+    cpdef double end(self) except? -1
+    @cython.locals(waited=double)
     cpdef bint report_delay(self, double now) except -1

@@ -159,7 +159,7 @@ class WriteWatch(Watch):
         Watch.__init__(self)
         # While a write ignores its interruption, this says why the node is of no use.
         self.hung = ""
-        self._host = host
+        self._leases = host.store.databases.enter(ttl_pause.TABLES).data  # see `has_leases` there
         self._link = link
         self._monotonic = system.monotonic
         self._on_slow = on_slow
@@ -168,21 +168,19 @@ class WriteWatch(Watch):
 
         # Other nodes wait for the writes in the pipeline, but not for a dry run.
         self._is_in_pipeline = False
-        self._has_leases = False
 
-    def begin(self, is_in_pipeline: bool, is_resumed: bool = False) -> None:
+    def begin(self, is_in_pipeline: bool, is_resumed: bool, now: float) -> None:
         """Start a time slice.
 
         If it `is_resumed`, it continues a batch, whose delay adds up. So many calls of 0.1 s are
         reported like one slow call.
         """
-        self._has_leases = ttl_pause.has_leases(self._host.store.databases)
         self.thread = get_ident()
-        with self.lock:
-            self._is_in_pipeline = is_in_pipeline
-            self._began = self._monotonic()
-            if not is_resumed:
-                self._reported_until = self._began
+        self._began = now
+        if not is_resumed:
+            self._reported_until = now
+        # This needs no lock, because the watchdog acts on the times only after this line.
+        self._is_in_pipeline = is_in_pipeline
 
     def call_began(self, command: str) -> None:
         """From now on, the watchdog may interrupt this thread."""
@@ -196,8 +194,8 @@ class WriteWatch(Watch):
         """Make the node's liveness probe fail until the call returns."""
         self.hung = reason
 
-    def end(self) -> None:
-        """End the time slice, and report any delay that the watchdog has not reported."""
+    def end(self) -> float:
+        """End the slice, and report any delay that the watchdog has not. Returns the time."""
         now = self._monotonic()
         with self.lock:
             is_slow = self.report_delay(now) or now - self._began >= BUSY_SECONDS
@@ -206,6 +204,7 @@ class WriteWatch(Watch):
             self.hung = ""
         if is_slow:
             self._on_slow()
+        return now
 
     def sample(self, now: float) -> tuple[str, float]:
         """The running write, or "", and the seconds since its time slice began."""
@@ -222,7 +221,7 @@ class WriteWatch(Watch):
             return False
         self._reported_until = now
         self._link.send_note("", BUSY)
-        if self._has_leases:
+        if self._leases:
             self._link.propose_control([ttl_pause.EXTEND, int(waited * 1000)])
         return True
 

@@ -39,6 +39,7 @@ cdef class SentBatch:
     cdef public bytes traces
 
     cdef add(self, Py_ssize_t count, bytes payload, list ops)
+    cpdef bytes payload(self)
 
 
 @cython.locals(sent=SentBatch)

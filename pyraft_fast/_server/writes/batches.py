@@ -85,11 +85,6 @@ class SentBatch:
         if self.ops is not None:
             self.ops += ops
 
-    @property
-    def has_timed_out(self) -> bool:
-        return self.ops is None
-
-    @property
     def payload(self) -> bytes:
         """All commands, encoded."""
         return self.parts[0] if len(self.parts) == 1 else b"".join(self.parts)

@@ -43,6 +43,8 @@ cdef class Proposer:
     cdef readonly bint is_delegated
     cdef object _direct_lock
     cdef readonly BatchRouter router
+    cdef object _send_to_leader, _run_pipeline
+    cdef bint _is_pipeline_due, _is_ending_turn
 
     cpdef write(self, Requester requester, words, long long target)
     cdef _note_calls(self, OpenBatch batch, long long target, words)
@@ -61,6 +63,7 @@ cdef class Proposer:
     @cython.locals(is_free=bint)
     cpdef bint take_turn(self) except -1
     cpdef end_turn(self)
+    cdef _send_open(self)
     @cython.locals(count=Py_ssize_t)
     cdef bint _try_append(self, OpenBatch batch, SentBatch sent) except -1
     @cython.locals(count=Py_ssize_t)

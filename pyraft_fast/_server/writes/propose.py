@@ -114,6 +114,11 @@ class Proposer:
         self._sweep_soon = sweep_soon
         self.senders_to_flush = senders_to_flush
         self.router = router
+        # These lead to the leader's pipeline; see `attach_pipeline`.
+        self._send_to_leader: Any = None
+        self._run_pipeline: Any = None
+        self._is_pipeline_due = False
+        self._is_ending_turn = False
         self.flow = FlowControl(loop.time, resume)
         self.refused = CommandStats()  # writes that failed without reaching their handler
         self.added_bytes = 0  # the size of all writes so far
@@ -155,6 +160,17 @@ class Proposer:
         self._shortcut: Shortcut | None = None  # lets a thread put a batch into shared memory
         self._was_lone = False  # the batch that was applied last had a single command
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
+
+    def attach_pipeline(
+        self, send: Callable[[int, SentBatch], bool], run: Callable[[], None]
+    ) -> None:
+        """Take the way to the leader's pipeline, which is built later than the proposer.
+
+        `send` takes the session's start number and a batch, and returns whether the pipeline is on
+        this node. If so, `run` is called at the end of the turn, when the program's code may run.
+        """
+        self._send_to_leader = send
+        self._run_pipeline = run
 
     # Adding commands
 
@@ -399,9 +415,18 @@ class Proposer:
         return is_free
 
     def end_turn(self) -> None:
-        """Send the open batch at the end of a turn, unless it is worth letting it grow."""
-        batch = self.open
+        """Send this turn's writes. If this node leads, it runs their calls to machines at once."""
         self._turn_scheduled = False
+        self._is_ending_turn = True
+        self._send_open()
+        self._is_ending_turn = False
+        if self._is_pipeline_due:
+            self._is_pipeline_due = False
+            self._run_pipeline()
+
+    def _send_open(self) -> None:
+        """Send the open batch, unless it is worth letting it grow."""
+        batch = self.open
         if self._growing is not None and batch.ops and self._try_append(batch, self._growing):
             self._open_next()
             return
@@ -502,10 +527,13 @@ class Proposer:
     def _propose(self, batch: SentBatch) -> bool:
         """Send a numbered batch on its way. Returns whether `add` can extend it."""
         # While one pending batch needs the pipeline, all take that way, which keeps them in order.
-        if self.router.is_via_leader:
-            self.router.send_to_leader(self.start, batch)
-            return False
-        return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
+        if not self.router.is_via_leader:
+            return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload()))
+        if self._send_to_leader(self.start, batch):
+            self._is_pipeline_due = True
+            if not self._is_ending_turn:
+                self._schedule()
+        return False
 
     def find_sent(self, number: int) -> SentBatch | None:
         """The batch with this number, if it is still pending."""

@@ -15,6 +15,9 @@ cdef class Sessions:
     @cython.locals(known=_Session)
     cpdef last(self, incarnation, unsigned long long start)
     @cython.locals(known=_Session)
-    cpdef long long distance(self, incarnation, unsigned long long start, batch) except? -1
+    cpdef long long distance(
+        self, incarnation, unsigned long long start, unsigned long long batch
+    ) except? -1
+    cpdef judge_all(self, batches)
     @cython.locals(session=_Session)
     cpdef dict copy(self)

@@ -69,10 +69,11 @@ class Sessions:
         results build on each other, so all take effect or none. Each item of `batches` is
         (incarnation, start, batch number, number of commands).
         """
-        before = self.copy()
+        before = self.copy() if len(batches) > 1 else None  # a refused batch changes nothing
         for incarnation, start, batch, _ in batches:
             if self.judge(incarnation, start, batch) != FRESH:
-                self.replace(before)
+                if before is not None:
+                    self.replace(before)
                 return STALE
         return FRESH
 
@@ -88,9 +89,11 @@ class Sessions:
         can no longer take effect.
         """
         known = self._known.get(incarnation)
-        if (known is not None and start < known.start) or incarnation in self._removed:
+        if self._removed and incarnation in self._removed:
             return 0
-        return batch - (self.last(incarnation, start) or thresholds.first_batch_number - 1)
+        if known is None or start > known.start:
+            return batch - thresholds.first_batch_number + 1
+        return batch - known.last if start == known.start else 0
 
     def reject_removed(self, removed: Iterable[int]) -> None:
         """Reject all further entries from removed incarnations."""

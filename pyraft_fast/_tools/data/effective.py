@@ -94,7 +94,7 @@ class _EntryFilter:
         # A duplicate gets here too. The nodes may have skipped the first copy for a reason that we
         # cannot see, and applied this one. It is not listed again, but results may build on it.
         for result in results:
-            self._recent.append(result._replace(results=b""))  # the data would only take memory
+            self._recent.append(ResultHeader(result.id, result.base))  # the rest only takes memory
             self._skipped_ids.discard(result.id)
             # Large results come in parts, and only the data show whether all of them arrived.
             # If not, the nodes skipped the entry, so its base may still be valid.

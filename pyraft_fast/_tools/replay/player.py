@@ -312,7 +312,7 @@ class Player(Engine):
             "checked_count": check.checked_count,
             "has_partial_outcomes": check.has_partial_outcomes,
             "repairs": repairs,
-            "has_results": bool(applier.results.state_id),  # empty until results are stored
+            "has_results": bool(applier.results.state_id()),  # empty until results are stored
             "goes_on": goes_on,
             "read_error": gap or self.history.read_error,
         }

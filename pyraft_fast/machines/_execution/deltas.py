@@ -8,19 +8,29 @@ computed. The leader sees that state through an `Overlay`.
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._store.results import Delta, StoreChange, Stored, make_delta
+from pyraft_fast._store.results import StoreChange, Stored, clearing_change, store_change
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.overlay import Overlay
 
 
-def short_delta(overlay: Overlay, change: StoreChange) -> Delta:
+def short_delta(overlay: Overlay, change: StoreChange) -> StoreChange:
     """One store's changes as they go into the log. `overlay` shows the store before them."""
     # After `self.orders.clear()`, the log should not have to name each of a million items.
     if len(change.removed) >= thresholds.cleared_items_min and _removes_all(overlay, change):
         kept = {name: stored for name, stored in change.items.items() if stored is not None}
-        return make_delta(change, kept, None)  # None means "clear the store first"
-    return make_delta(change, _with_patches(overlay, change.items), _moved_names(overlay, change))
+        return clearing_change(change, kept)
+
+    items = _with_patches(overlay, change.items)
+    moved = _moved_names(overlay, change)
+    if items is change.items and not (moved or change.removed):
+        return change
+    return store_change(change.store_name, items, change.deadlines, moved)
+
+
+def whole_delta(change: StoreChange) -> StoreChange:
+    """Like `short_delta`, without looking at the store."""
+    return store_change(change.store_name, change.items, change.deadlines, list(change.removed))
 
 
 def _removes_all(overlay: Overlay, change: StoreChange) -> bool:

@@ -1,15 +1,14 @@
 cimport cython
 
+from pyraft_fast._commands.running_loop cimport set_loop
 from pyraft_fast._store.computed cimport Executor
-from pyraft_fast._store.results cimport (
-    LoggedResult, Result, StoreChange, answer_result, is_small, make_delta
-)
-from pyraft_fast.machines._execution.deltas cimport short_delta, store_delta
+from pyraft_fast._store.results cimport LoggedResult, Result, StoreChange, answer_result, is_small
+from pyraft_fast.machines._execution.deltas cimport short_delta, store_delta, whole_delta
 from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.store_view cimport StoreView
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 
-cdef object Wait, copied
+cdef object Wait, copied, get_ident
 
 
 cdef class MachineExecutor(Executor):
@@ -17,7 +16,7 @@ cdef class MachineExecutor(Executor):
     cdef object _get_steps
     cdef MachineTransaction _transaction
     cdef InFlight _in_flight
-    cdef object _find_view, _rng
+    cdef object _find_view, _rng, _hidden_loop, _begin_write, _end_write
     cdef long long _calls, _seeded
     cdef bint _watches_unknown, _has_met_unknown
 

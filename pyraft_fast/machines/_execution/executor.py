@@ -17,8 +17,8 @@ from functools import partial
 from threading import get_ident
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.blocking import Wait, anything
+from pyraft_fast._commands.running_loop import set_loop
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._resp import encode
 from pyraft_fast._store.agreement import unpinned
@@ -32,13 +32,12 @@ from pyraft_fast._store.results import (
     answer_result,
     error_result,
     is_small,
-    make_delta,
     wait_result,
 )
 from pyraft_fast._store.rng import SeededRandom
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException
-from pyraft_fast.machines._execution.deltas import short_delta, store_delta
+from pyraft_fast.machines._execution.deltas import short_delta, store_delta, whole_delta
 from pyraft_fast.machines._execution.interfaces import SwitchSteps
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._execution.runner import CommandRunner
@@ -88,6 +87,11 @@ class MachineExecutor(Executor):
         self._seeded = 0  # the call for which `_rng` was seeded; most calls never use it
         self._watches_unknown = False
         self._has_met_unknown = False
+        self._hidden_loop: object = None  # from `begin` until `end`
+        # A method may read `node.data`, but gets its containers as copies, made by `copied`. At the
+        # end of the write, the tracker raises RuntimeError if the method has changed one of those.
+        self._begin_write = transaction.tracker.begin_machine_write
+        self._end_write = transaction.tracker.end_machine_write
 
     def add_machine(self, timer_writes: Iterable[str]) -> None:
         """Register the hidden writes that run a machine's timers, and enable the pipeline."""
@@ -124,14 +128,15 @@ class MachineExecutor(Executor):
         """Start a batch. Its calls see the changes of these uncommitted batches, oldest first."""
         self._transaction.thread = get_ident()
         self._in_flight.begin(in_flight)
-        running_loop.hidden.hide()  # methods must not see this thread's event loop
+        self._hidden_loop = set_loop(None)  # methods must not see this thread's event loop
 
     def end(self) -> tuple[bool, int]:
         """Finish a batch, and say at which times its results are valid.
 
         `_state.overlay` explains why the timestamp of the log entry must lie within them.
         """
-        running_loop.hidden.restore()
+        set_loop(self._hidden_loop)
+        self._hidden_loop = None
         self._watches_unknown = False
         return self._in_flight.end()
 
@@ -163,9 +168,7 @@ class MachineExecutor(Executor):
         transaction = self._transaction
         name = words[0]
         find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
-        # The method may read `node.data`, but gets its containers as copies, made by `copied`.
-        # `end_machine_write` raises RuntimeError if the method has changed one of those.
-        transaction.tracker.begin_machine_write(copied)
+        self._begin_write(copied)
         try:
             # The only call that is not in `writes` is the switch, COMPUTED_STEP.
             if find is None:
@@ -173,9 +176,10 @@ class MachineExecutor(Executor):
             elif self._watches_unknown:
                 answer = self._write_tentatively(find(words), words)
             else:
-                answer = find(words).write(None, words)
+                runner = find(words)
+                answer = runner.write(None, words)
         finally:
-            transaction.tracker.end_machine_write()
+            self._end_write()
 
         if type(answer) is Wait:
             return wait_result(answer)
@@ -189,7 +193,7 @@ class MachineExecutor(Executor):
             if find is None:
                 # A migration may rename tables, so the overlays may not show the values that it
                 # replaces. Its changes are therefore logged in full, without patches.
-                deltas.append(make_delta(change, change.items, list(change.removed)))
+                deltas.append(whole_delta(change))
             else:
                 deltas.append(short_delta(transaction.overlay_of(change.store_name), change))
         return answer_result(answer, changes, deltas)
@@ -213,12 +217,12 @@ class MachineExecutor(Executor):
         transaction.thread = get_ident()
         transaction.overlays = {}
         transaction.captured = changes
-        transaction.tracker.begin_machine_write(copied)
+        self._begin_write(copied)
         try:
             write()
         finally:
             transaction.overlays = transaction.captured = None
-            transaction.tracker.end_machine_write()
+            self._end_write()
         return changes
 
     def watch_unknown(self) -> None:
@@ -249,7 +253,7 @@ class MachineExecutor(Executor):
         # `_compute` may have ended the write already, but a second call is safe. It raises
         # RuntimeError if the method has changed a copy from `node.data`; we report `error` instead.
         with contextlib.suppress(RuntimeError):
-            self._transaction.tracker.end_machine_write()
+            self._end_write()
         return error_result(error, pack_error(error))
 
     # Applying
@@ -260,9 +264,9 @@ class MachineExecutor(Executor):
             values = None if result.is_error else result.value()
             # For `self.store` as a value, Cython generates C code that GCC 14 refuses.
             store = getattr(self, "store")  # noqa: B009 - a cpdef method
-            self._get_steps().finish_switch(words, values, partial(store, result.changes))
+            self._get_steps().finish_switch(words, values, partial(store, result.deltas))
         else:
-            self.store(result.changes)
+            self.store(result.deltas)
 
     def store(self, changes: CallChanges) -> None:
         """Store one call's committed changes, and update the indexes and the change feed."""
@@ -307,7 +311,7 @@ class MachineExecutor(Executor):
 
         # Remember which writes changed nothing last time. If such a write is declared as `idle`,
         # its next call gets a dry run, which may save a log entry.
-        if result.changes:
+        if result.deltas:
             if self.idle:
                 self.idle.discard(unpinned(words[0].lower()))
         elif not result.is_error:

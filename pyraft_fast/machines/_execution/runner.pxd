@@ -1,12 +1,13 @@
 cimport cython
 
 from pyraft_fast._commands.machine_call cimport source_of, trace_of
+from pyraft_fast._commands.running_loop cimport set_loop
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast._commands.call_context cimport CallContext
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 from pyraft_fast.machines._values.value_type cimport ValueType
 
-cdef object PROGRAM, MISSING, loop_or_none, set_loop
+cdef object PROGRAM, MISSING, loop_or_none
 
 
 cdef class CommandRunner:

@@ -7,10 +7,10 @@ that list would repeat the work for every call in it. But the list usually just 
     still in flight         C D      so we retire A and B, and keep the rest
 """
 
-from collections import deque
 from typing import TypeAlias
 
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._store.results import StoreChange
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction
@@ -25,32 +25,38 @@ class InFlight:
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction
         self._overlays: dict[str, Overlay] = {}  # by store name
-        self._calls: deque[CallChanges] = deque()  # the calls in the overlays, oldest first
+        self._calls: Queue[CallChanges] = Queue()  # the calls in the overlays, oldest first
 
     def begin(self, batches: list[list[CallChanges]]) -> None:
         """Let the following calls see the changes of these batches, which are oldest first.
 
         If the pipeline has dropped results that we hold, the overlays are built anew.
         """
-        is_continued = self._retire_applied(batches)
-        if not is_continued:
-            self._overlays = {}
-            self._calls.clear()
+        transaction = self._transaction
+        transaction.overlays = self._overlays
+        if self._retire_applied(batches):
+            self._continue_overlays()
+            return
 
-        self._transaction.overlays = self._overlays
+        for store_name, overlay in self._overlays.items():
+            transaction.put_overlay_back(store_name, overlay)
+        self._overlays.clear()
+        while self._calls.size:  # `clear` would make a new list
+            self._calls.popleft()
+        for batch in batches:
+            for call in batch:
+                self.add(call)
+
+    def _continue_overlays(self) -> None:
         for store_name in list(self._overlays):
             overlay = self._overlays[store_name]
             # `changed_by` has the items that are still in flight. An overlay without any can go.
-            if overlay.changed_by:
-                self._transaction.databases.enter(store_name)  # sets the store's clock
-                overlay.begin_batch()
-            else:
-                del self._overlays[store_name]
-
-        if not is_continued:
-            for batch in batches:
-                for call in batch:
-                    self.add(call)
+            if not overlay.changed_by:
+                self._transaction.put_overlay_back(store_name, self._overlays.pop(store_name))
+                continue
+            if overlay.needs_clock():
+                self._transaction.databases.enter(store_name)
+            overlay.begin_batch()
 
     def _retire_applied(self, batches: list[list[CallChanges]]) -> bool:
         """Take the calls that come before these batches out of the overlays.
@@ -69,14 +75,15 @@ class InFlight:
                 count += len(batch)
 
         calls = self._calls
-        if not 0 < count <= len(calls):
+        if not 0 < count <= calls.size:
             return False
         # The pipeline passes the very objects that `add` was given, so we compare by identity.
-        if calls[-1] is not last or calls[len(calls) - count] is not first:
+        if calls.at(calls.size - 1) is not last or calls.at(calls.size - count) is not first:
             return False
 
-        while len(calls) > count:
-            for change in calls.popleft():
+        while calls.size > count:
+            call = calls.popleft()
+            for change in call:
                 overlay = self._overlays[change.store_name]
                 if len(change.items) > thresholds.bulk_items_min + len(overlay.changed_by) // 2:
                     # Retiring takes time for each item. This call has well over half of them, as
@@ -93,6 +100,8 @@ class InFlight:
             self._calls.append(call)
             for change in call:
                 overlay = self._transaction.overlay_of(change.store_name)
+                if change.deadlines:
+                    self._transaction.databases.enter(change.store_name)  # sets the store's clock
                 overlay.add(change.items, change.deadlines, change.removed)
 
     def end(self) -> tuple[bool, int]:

@@ -15,6 +15,8 @@ cdef class Overlay:
     cdef Py_ssize_t _growth
     cdef bint _is_near
 
+    cdef clear(self)
+    cdef bint needs_clock(self) except -1
     cpdef begin_batch(self)
     cdef bint _has_near_deadline(self) except -1
     cdef _note_deadline(self, deadline)

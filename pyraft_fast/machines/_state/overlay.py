@@ -70,6 +70,23 @@ class Overlay:
         self._gains: dict[str, int] = {}
         self._growth = 0  # their sum
 
+    def clear(self) -> None:
+        """Forget all changes and subscribers, which makes the overlay as good as new."""
+        self.items.clear()
+        self.deadlines.clear()
+        self.changed_by.clear()
+        self.moved.clear()
+        self.appended.clear()
+        self.earliest_ms = self.until_ms = 0
+        self._is_near = self.is_timed = False
+        self._deadlines_since_scan = None
+        self._unseen.clear()  # so `growth` starts over
+        self._gains.clear()
+
+    def needs_clock(self) -> bool:
+        """Whether any deadline is involved, so that the time of the store matters."""
+        return self.earliest_ms != 0 or len(self.deadlines) > 0 or len(self.stored_deadlines) > 0
+
     def begin_batch(self) -> None:
         """Forget what the last batch has looked at, since the next one runs at another time."""
         self.is_timed = bool(self.deadlines)

@@ -6,6 +6,8 @@ from pyraft_fast.machines._state.rules cimport MachineRules
 from pyraft_fast.machines._state.write_set cimport WriteSet
 from pyraft_fast.machines._values.purpose cimport Purpose
 
+cdef object get_ident
+
 
 cdef class MachineTransaction:
     cdef public object store
@@ -28,6 +30,7 @@ cdef class MachineTransaction:
     cdef public object feed
     cdef public object assignments
     cdef public dict overlays
+    cdef dict _spare_overlays
     cdef public list captured
     cdef public object unknown, default_writer
     cdef readonly bint has_unknown
@@ -52,6 +55,7 @@ cdef class MachineTransaction:
     cpdef commit(self)
     @cython.locals(overlay=Overlay)
     cpdef Overlay overlay_of(self, str store_name)
+    cdef put_overlay_back(self, str store_name, Overlay overlay)
     @cython.locals(context=CallContext)
     cdef CallContext take_context(self)
     cdef put_context_back(self, CallContext context)

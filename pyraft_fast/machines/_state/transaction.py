@@ -106,6 +106,7 @@ class MachineTransaction:
         self.overlays: dict[str, Overlay] | None = None  # by store name
         self.captured: list[StoreChange] | None = None
         self.thread = 0  # the id of its thread
+        self._spare_overlays: dict[str, Overlay] = {}  # empty ones, which are costly to make
 
         # These serve a running `migrate`.
         self.scan_items_max = 0  # the size of the largest table that it may scan; 0 sets no limit
@@ -271,12 +272,22 @@ class MachineTransaction:
         self.write_sets = ()
 
     def overlay_of(self, store_name: str) -> Overlay:
-        """Return the overlay of a store, which is created on first use. `overlays` must be set."""
+        """Return the overlay of a store, which is empty at first. `overlays` must be set."""
         overlays: Any = self.overlays
         overlay: Overlay | None = overlays.get(store_name)
         if overlay is None:
-            overlay = overlays[store_name] = Overlay(self.databases.enter(store_name))
+            overlay = self._spare_overlays.pop(store_name, None)
+            if overlay is None:
+                overlay = Overlay(self.databases.enter(store_name))
+            elif overlay.needs_clock():
+                self.databases.enter(store_name)
+            overlays[store_name] = overlay
         return overlay
+
+    def put_overlay_back(self, store_name: str, overlay: Overlay) -> None:
+        """Keep an overlay that is no longer in `overlays`, for the next write to its store."""
+        overlay.clear()
+        self._spare_overlays[store_name] = overlay
 
     # Levels
 

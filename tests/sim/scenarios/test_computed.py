@@ -394,8 +394,9 @@ def test_results_do_not_count_without_all_their_parts(cluster: Cluster) -> None:
     leader = cluster.leader()
     results = leader.service.replica.log.applier.results
     head = header(leader.raft.log.read(leader.raft.log.last, leader.raft.log.last + 1, 1)[0].record)
-    whole = ResultHeader(b"id", results.state_id, head.term)
-    assert results.is_valid(whole, head) and not results.is_valid(whole._replace(parts=1), head)
+    fields = b"id", results.state_id(), head.term
+    assert results.is_valid(ResultHeader(*fields), head)
+    assert not results.is_valid(ResultHeader(*fields, parts=1), head)
 
 
 def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Cluster) -> None:

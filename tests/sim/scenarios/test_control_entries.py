@@ -27,7 +27,7 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         clients = [cluster.client(node) for node in cluster.nodes]
         clients[0].call("counter.add")
         driver = cluster.leader().service.replica.machines.driver
-        may_execute, driver._may_execute = driver._may_execute, lambda: False  # as if it were busy
+        driver._is_on_break = True  # as if it were busy
         for client in clients:
             client.send("stamp")
         cluster.run(0.002)
@@ -36,7 +36,7 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         cluster.run_until(
             lambda: all(n.service.replica.checks.monitor.is_undecided for n in cluster.nodes)
         )
-        driver._may_execute = may_execute
+        driver._end_break()
         cluster.run_until(lambda: all(node.info["repairs_uncleared"] for node in cluster.nodes))
         cluster.wait_ready()
         assert cluster.client().call("counter.add") is None

@@ -10,7 +10,7 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.cluster.clocks import Clocks
-from pyraft_fast._server.machine_writes.entry import Execution
+from pyraft_fast._server.machine_writes.entry import PendingEntry
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.cluster import Cluster
 
@@ -191,7 +191,7 @@ def test_a_leader_proposes_nothing_after_its_pipeline_has_failed(monkeypatch):
         client, driver = cluster.client(followers[0]), leader.service.replica.machines.driver
         assert client.call("tickets.take") == 1
         errors = stop_slowly(leader)
-        monkeypatch.setattr(Execution, "encode", fail)
+        monkeypatch.setattr(PendingEntry, "_encode_results", fail)
         assert client.call("tickets.take") == 2
         assert errors == ["computing a batch failed: MemoryError()"]
         assert not any(follower.fatal for follower in followers)

@@ -14,7 +14,7 @@ import pytest
 
 from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.snapshots.log_export import KEEP_SECONDS, LogExport
-from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal
+from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal, unpackb
 from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._server.groups.state import ENTRY, STORE
@@ -23,7 +23,7 @@ from pyraft_fast._storage.outcomes import OutcomeRecord, encode_outcomes
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._store.agreement import AGREE, Agreement
 from pyraft_fast._store.codes import DATABASE
-from pyraft_fast._store.computed import COMPUTED, PART, ResultHeader, system_command
+from pyraft_fast._store.computed import PART, ResultHeader, system_command
 from pyraft_fast._store.repairs import REPAIR
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import text
@@ -247,9 +247,13 @@ def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
     assert "FLUSHDB" not in command("log", tmp_path, "--since", shown_time(EPOCH_MS + 3000))[1]
 
 
+def header_words(*fields: Any, **named: Any) -> list[Any]:
+    return unpackb(ResultHeader(*fields, **named).encode())[1:]
+
+
 def test_log_lists_a_batch_where_it_took_effect(tmp_path: Path) -> None:
     def computed(index: int, term: int, *commands: tuple[int, list[Any]]) -> bytes:
-        header = SYSTEM_TARGET, [COMPUTED, *ResultHeader(b"%d" % index, term=term)]
+        header = SYSTEM_TARGET, header_words(b"%d" % index, term=term)
         return entry(index, header, *commands, term=2, batch=1)
 
     call = 0, ["orders.clear"]
@@ -264,7 +268,7 @@ def test_log_leaves_out_results_that_build_on_a_skipped_entry(
     tmp_path: Path, batch: int, until_ms: int
 ) -> None:
     def computed(index: int, batch: int, base: bytes, until_ms: int = 0) -> bytes:
-        header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1, until_ms=until_ms)]
+        header = header_words(b"%d" % index, base, 1, until_ms=until_ms)
         return entry(index, (SYSTEM_TARGET, header), (0, ["orders.clear"]), batch=batch)
 
     skipped = computed(1, batch, b"", until_ms)
@@ -276,7 +280,7 @@ def test_log_leaves_out_results_that_build_on_a_skipped_entry(
 @pytest.mark.parametrize("second", [1, 2], ids=["same batch", "next batch"])
 def test_log_leaves_out_the_second_results_from_one_state(tmp_path: Path, second: int) -> None:
     def computed(index: int, batch: int, base: bytes) -> bytes:
-        header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1)]
+        header = header_words(b"%d" % index, base, 1)
         return entry(index, (SYSTEM_TARGET, header), (0, ["orders.clear"]), batch=batch)
 
     twice = computed(1, 1, b""), computed(2, second, b"")
@@ -288,7 +292,7 @@ def test_log_leaves_out_the_second_results_from_one_state(tmp_path: Path, second
 def test_log_lists_each_call_of_a_change_set_once(tmp_path: Path) -> None:
     def change_set(index: int, base: bytes, *batches: tuple[int, int]) -> bytes:
         places = [[incarnation, 1, number, 1] for incarnation, number in batches]
-        header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1, batches=places)]
+        header = header_words(b"%d" % index, base, 1, batches=places)
         calls = [(0, ["orders.add", f"{one}.{number}"]) for one, number in batches]
         return entry(index, (SYSTEM_TARGET, header), *calls)
 

@@ -267,7 +267,7 @@ class Dispatcher:
                 return NOTHING
         if (
             command is not None
-            and (command.is_machine or command.whole.find_inner is not None)
+            and ((command.is_machine and "@" in words[0]) or command.whole.find_inner is not None)
             and not self.connection.is_packed
         ):
             mark_as_text(words)

@@ -9,7 +9,8 @@ from collections import Counter
 
 from pyraft_fast._commands.envelope import NumberedWrite
 from pyraft_fast._ipc.pipe import BatchToExecute
-from pyraft_fast._server.machine_writes.entry import OPEN, PendingEntry
+from pyraft_fast._native._entry import packb
+from pyraft_fast._server.machine_writes.entry import PendingBatch, PendingEntry, received_batch
 from pyraft_fast._server.machine_writes.pipeline import (
     EXPIRIES_MAX,
     IN_FLIGHT_BYTES_MAX,
@@ -20,17 +21,17 @@ from pyraft_fast._store.computed import ResultHeader
 from pyraft_fast._store.results import answer_result, error_result, store_change
 from pyraft_fast.errors import TryAgain
 
-CALL = (0, ["shop.add"])
+CALL = packb([0, "shop.add"])
 CHECKSUMS = {"shop.add": 5}
 WRITE_7 = NumberedWrite("client", 7, 10_000)
 
 
-def batch(name: str) -> BatchToExecute:
-    return BatchToExecute(ord(name[0]), 1, int(name[1:]), 1, 6, b"")
+def batch(name: str) -> PendingBatch:
+    return received_batch(BatchToExecute(ord(name[0]), 1, int(name[1:]), 1, 6, CALL))
 
 
 def name_of(entry: PendingEntry) -> str:
-    return f"{chr(entry.batch_id.incarnation)}{entry.batch_id.number}"
+    return f"{chr(entry.first.id.incarnation)}{entry.first.id.number}"
 
 
 class Leader:
@@ -51,12 +52,13 @@ class Leader:
     def starts(self) -> PendingEntry | None:
         """Start the next batch that is no duplicate, and do not run its call yet."""
         pipeline = self.pipeline
-        while (entry := pipeline.next_queued()) is not None:
-            pipeline.dequeue(entry)
-            if not pipeline.is_duplicate(entry):
-                calls = entry.find_calls([CALL], CHECKSUMS)
-                assert pipeline.admit(entry, True)
-                entry.begin(calls, pipeline.next_base(self.state_id), 1, 0.0)
+        while (queued := pipeline.next_queued()) is not None:
+            pipeline.dequeue(queued)
+            if not pipeline.is_duplicate(queued):
+                queued.find_calls(CHECKSUMS, {})
+                assert pipeline.admit(queued)
+                entry = PendingEntry(queued)
+                entry.begin(pipeline.next_base(self.state_id), 1, 0.0)
                 pipeline.entry_started(entry)
                 return entry
         return None
@@ -70,15 +72,15 @@ class Leader:
             self._attempts[name] += 1
             change = store_change("shop", {name: value}, {}, ())
             entry.add_result(answer_result(None, [change], []), write)
-            entry.execution.end_slice(False, until_ms)
+            entry.end_slice(False, until_ms)
             entry.seal(entry_id.encode(), seconds, 0)
-            entry.enter("proposed")
+            entry.propose()
             self.entries[entry_id] = entry
             proposed.append(f"{entry_id} on {entry.base.decode()}")
         return proposed
 
     def applies(self, entry_id: str) -> None:
-        applied = self.entries[entry_id].batch_id
+        applied = self.entries[entry_id].first.id
         assert self.sessions.judge(applied.incarnation, applied.start, applied.number) == FRESH
         self.state_id = entry_id.encode()
         assert not self.pipeline.entries_applied(self.state_id)
@@ -86,13 +88,13 @@ class Leader:
     def skips(self, entry_id: str, time_ms: int = 0) -> bool:
         """Returns whether the pipeline starts over."""
         entry = self.entries[entry_id]
-        return self.pipeline.entry_skipped(entry.batch_id, entry.header, time_ms)
+        return self.pipeline.entry_skipped(entry.first.id, entry.header, time_ms)
 
     def would_join(self) -> bool:
         """Whether the next batch may join the newest entry."""
         queued = self.pipeline.next_queued()
-        queued.find_calls([CALL], CHECKSUMS)
-        return self.pipeline.admit(queued, True) and self.pipeline.may_join(queued, False)
+        queued.find_calls(CHECKSUMS, {})
+        return self.pipeline.admit(queued) and bool(self.pipeline.entry_to_join(queued, False))
 
 
 def leader_with(names: str) -> Leader:
@@ -115,7 +117,7 @@ def test_a_call_sees_the_changes_that_are_not_applied_yet() -> None:
     leader.executes()
     leader.applies("a1")
     leader.receives("b1")
-    assert leader.pipeline.changes_seen_by(leader.starts()) == [leader.entries["a2"].changes, []]
+    assert leader.pipeline.changes_seen_by(leader.starts()) == [leader.entries["a2"].changes]
 
 
 def test_nodes_take_turns() -> None:
@@ -152,7 +154,7 @@ def test_a_batch_whose_results_expired_runs_with_the_clock_ahead() -> None:
     leader = leader_with("a1")
     leader.executes(until_ms=1000, seconds=0.1)
     leader.skips("a1", time_ms=1090)
-    assert leader.starts().ahead_ms == 125
+    assert leader.starts().first.ahead_ms == 125
 
 
 def test_a_batch_whose_results_always_expire_is_left_to_its_node() -> None:
@@ -221,7 +223,7 @@ def test_a_batch_joins_an_open_entry_only_in_its_turn() -> None:
     for second, joins in (("a2", True), ("b1", True), ("b2", False)):
         leader = leader_with(f"a1 {second}")
         assert leader.pipeline.calls_finished(leader.starts(), False)
-        assert leader.pipeline.newest_phase() == OPEN
+        assert leader.pipeline.newest().is_open()
         assert leader.would_join() == joins
 
 
@@ -235,7 +237,7 @@ def test_a_repeated_batch_gets_an_entry_of_its_own() -> None:
 def test_a_handoff_holds_up_all_batches_until_its_node_is_given_up() -> None:
     leader = leader_with("a1 a2 b1")
     entry = leader.starts()
-    entry.hand_off(entry.batch_id, ResultHeader(b"handoff"))
+    entry.hand_off(entry.first.id, ResultHeader(b"handoff"))
     assert leader.executes() == []
     leader.pipeline.handoff_timed_out()
     assert leader.executes() == ["b1 on S"]
@@ -247,4 +249,4 @@ def test_a_slow_timer_ends_only_its_own_round() -> None:
     leader.pipeline.batch_arrived(batch("a3"), True)
     leader.pipeline.timer_round_began()
     leader.pipeline.batch_arrived(batch("a4"), True)
-    assert [leader.starts().skips_timers for _ in range(3)] == [True, True, False]
+    assert [leader.starts().first.skips_timers for _ in range(3)] == [True, True, False]

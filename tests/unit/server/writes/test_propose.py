@@ -52,9 +52,7 @@ class PipedProposer:
     def __init__(self) -> None:
         self.loop = HandLoop()
         self.pipe = Pipe()
-        self.proposer = Proposer(
-            self.loop, [], lambda: None, lambda: None, BatchRouter({}, lambda *_: None)
-        )
+        self.proposer = Proposer(self.loop, [], lambda: None, lambda: None, BatchRouter({}))
         self.proposer.new_session(1, self.pipe)
         self.proposer.set_serving(True)
         self.loop.turn()
