@@ -13,6 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._resp import ReplyParser, encode_command
+from pyraft_fast._server.clients.features.waiters import Waiter
 from pyraft_fast.errors import ReplyError
 from tests.unit.raft.invariants import require
 
@@ -155,7 +156,7 @@ class Line:
     def is_parked(self) -> bool:
         """Whether the client's command is blocked at the node."""
         parked = None if self.socket is None else self.socket.protocol.connection.state.parked
-        return parked is not None and parked.wait is not None
+        return isinstance(parked, Waiter) and parked.wait is not None
 
     # To the node
 

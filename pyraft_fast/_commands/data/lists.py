@@ -16,6 +16,7 @@ the quick test for that.
 """
 
 from collections import deque
+from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
@@ -45,6 +46,8 @@ from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("list")
+
+Pop = Callable[[Any, int], list[Any]]  # pop(value, count) returns the removed elements
 
 _pop = deque.pop
 # mypyc looks an imported name up at each use.
@@ -123,6 +126,31 @@ def pop_left(value: Any, count: int) -> list[object]:
 def pop_right(value: Any, count: int) -> list[object]:
     """Remove and return up to `count` elements from the end, the last one first."""
     return [_last(value) for _ in range(min(count, len(value)))]
+
+
+def pop_first(
+    store: Store, keys: Words, kind: tuple[type, ...], pop: Pop, count: int
+) -> list[Any] | None:
+    """Pop up to `count` elements from the first nonempty list or sorted set, as `kind` says.
+
+    Returns its key and the elements, or None if all are empty.
+    """
+    for key in keys:
+        value = store.find_for_write(key)
+        if value is None:
+            continue
+        if not isinstance(value, kind):
+            raise WrongType
+        if type(value) is list:
+            value = _quick(store, key, value)
+        if value:
+            if store.spliced_lists:
+                note_pop(store, value, count, pop is pop_left)
+            found = pop(value, count)
+            if not value:
+                store.delete(key)
+            return [key, found]
+    return None
 
 
 def _last(value: Any) -> Any:

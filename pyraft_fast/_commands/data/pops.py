@@ -11,55 +11,30 @@ from typing import Any, Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.blocking import Wait, elements, taking, timeout_of
 from pyraft_fast._commands.data import lists
-from pyraft_fast._commands.data.lists import note_pop, pop_left, pop_right
+from pyraft_fast._commands.data.lists import Pop, pop_first, pop_left, pop_right
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.store import Context, Key
 from pyraft_fast._store.types import RedisList, SortedSet
 from pyraft_fast._store.words import Handler, Words, integer, option, syntax_error
-from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("list")
 
-Pop = Callable[[Any, int], list[Any]]  # pop(value, count) returns the removed elements
-
 
 def _lowest(value: SortedSet, count: int) -> list[list[object]]:
-    return [list(value.pop_at(0)) for _ in range(min(count, len(value)))]
+    return [[*value.pop_at(0)] for _ in range(min(count, len(value.scores)))]
 
 
 def _highest(value: SortedSet, count: int) -> list[list[object]]:
-    return [list(value.pop_at(-1)) for _ in range(min(count, len(value)))]
+    return [[*value.pop_at(-1)] for _ in range(min(count, len(value.scores)))]
 
 
 ENDS: Final[dict[str, Pop]] = {"LEFT": pop_left, "RIGHT": pop_right}
 SCORES: Final[dict[str, Pop]] = {"MIN": _lowest, "MAX": _highest}
 LISTS: Final[tuple[type, ...]] = (RedisList, list)
 ZSETS: Final[tuple[type, ...]] = (SortedSet,)
-
-
-def _pop_first(
-    store: Store, keys: Words, kind: tuple[type, ...], pop: Pop, count: int
-) -> tuple[Key, list[Any]] | None:
-    """Pop up to `count` elements from the first nonempty key. Returns None if all are empty."""
-    for key in keys:
-        value = store.find_for_write(key)
-        if value is None:
-            continue
-        if not isinstance(value, kind):
-            raise WrongType
-        if type(value) is list and not store.tracker.holds(value):  # slow to pop from the left
-            value = RedisList(value)
-            store.data.keep(key, value)
-        if value:
-            if store.spliced_lists:
-                note_pop(store, value, count, pop is pop_left)
-            found = pop(value, count)
-            if not value:
-                store.delete(key)
-            return key, found
-    return None
 
 
 def _waiting(kind: tuple[type, ...], keys: Words, seconds: float | None) -> Wait:
@@ -101,10 +76,10 @@ def _wait_if_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) ->
 
     def answer(context: Context, words: Words) -> object:
         keys = keys_of(words)
-        seconds = timeout_of(words[1 if _has_count(words) else -1])
-        if any(context.store.has(key) for key in keys):
-            return NotImplemented
-        return _waiting(kind, keys, seconds)
+        for key in keys:
+            if context.store.has(key):
+                return NotImplemented
+        return _waiting(kind, keys, timeout_of(words[1 if _has_count(words) else -1]))
 
     return answer
 
@@ -126,10 +101,16 @@ def _push_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
     return [[push, answer[0], answer[1]]]
 
 
-def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
+def _pop_or_wait(
+    context: Context, words: Words, kind: tuple[type, ...], pop: Pop
+) -> list[object] | Wait:
+    """Answer the key and one element, which in a sorted set is a member with its score."""
     seconds = timeout_of(words[-1])
-    found = _pop_first(context.store, words[1:-1], kind, pop, 1)
-    return _waiting(kind, words[1:-1], seconds) if found is None else found
+    found = pop_first(context.store, words[1:-1], kind, pop, 1)
+    if found is None:
+        return _waiting(kind, words[1:-1], seconds)
+    key, (element,) = found
+    return [key, element] if kind is LISTS else [key, *element]
 
 
 @COMMANDS.write(
@@ -146,8 +127,7 @@ def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Po
     events=events.popped("lpop"),
 )
 def do_blpop(context: Context, words: Words) -> list[object] | Wait:
-    found = _pop_or_wait(context, words, LISTS, pop_left)
-    return found if isinstance(found, Wait) else [found[0], *found[1]]
+    return _pop_or_wait(context, words, LISTS, pop_left)
 
 
 @COMMANDS.write(
@@ -164,13 +144,13 @@ def do_blpop(context: Context, words: Words) -> list[object] | Wait:
     events=events.popped("rpop"),
 )
 def do_brpop(context: Context, words: Words) -> list[object] | Wait:
-    found = _pop_or_wait(context, words, LISTS, pop_right)
-    return found if isinstance(found, Wait) else [found[0], *found[1]]
+    return _pop_or_wait(context, words, LISTS, pop_right)
 
 
 def _wait_for_source(context: Context, words: Words) -> object:
-    seconds = timeout_of(words[-1])
-    return NotImplemented if context.store.has(words[1]) else _waiting(LISTS, words[1:2], seconds)
+    if context.store.has(words[1]):
+        return NotImplemented
+    return _waiting(LISTS, words[1:2], timeout_of(words[-1]))
 
 
 def _waiting_to_move(words: Words, seconds: float | None) -> Wait:
@@ -192,7 +172,7 @@ def _waiting_to_move(words: Words, seconds: float | None) -> Wait:
     events=events.moved_element,
 )
 def do_blmove(context: Context, words: Words) -> object:
-    if not {option(words[3]), option(words[4])} <= ENDS.keys():
+    if option(words[3]) not in ENDS or option(words[4]) not in ENDS:
         raise syntax_error()
     seconds = timeout_of(words[5])
     moved = lists.do_lmove(context, words[:5])
@@ -241,8 +221,7 @@ def _add_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
     events=events.popped("zpopmin"),
 )
 def do_bzpopmin(context: Context, words: Words) -> list[object] | Wait:
-    found = _pop_or_wait(context, words, ZSETS, _lowest)
-    return found if isinstance(found, Wait) else [found[0], *found[1][0]]
+    return _pop_or_wait(context, words, ZSETS, _lowest)
 
 
 @COMMANDS.write(
@@ -261,8 +240,7 @@ def do_bzpopmin(context: Context, words: Words) -> list[object] | Wait:
     events=events.popped("zpopmax"),
 )
 def do_bzpopmax(context: Context, words: Words) -> list[object] | Wait:
-    found = _pop_or_wait(context, words, ZSETS, _highest)
-    return found if isinstance(found, Wait) else [found[0], *found[1][0]]
+    return _pop_or_wait(context, words, ZSETS, _highest)
 
 
 # LMPOP, ZMPOP and their blocking forms
@@ -280,7 +258,7 @@ def _parse_mpop(words: Words, at: int) -> tuple[Words, str, int]:
     if end >= len(words):
         raise syntax_error()
     where, count = option(words[end]), 0
-    if where not in (*ENDS, *SCORES):
+    if where not in ENDS and where not in SCORES:
         raise syntax_error()
     for place in range(end + 1, len(words), 2):
         if count or option(words[place]) != "COUNT" or place + 1 == len(words):
@@ -300,9 +278,9 @@ def _mpop(
     if where not in ways:
         raise syntax_error()
     seconds = timeout_of(words[1]) if waits else None
-    found = _pop_first(context.store, keys, kind, ways[where], count)
+    found = pop_first(context.store, keys, kind, ways[where], count)
     if found is not None:
-        return list(found)
+        return found
     return _waiting(kind, keys, seconds) if waits else NIL_ARRAY
 
 

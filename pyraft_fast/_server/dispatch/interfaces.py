@@ -23,6 +23,13 @@ class BlockedClients(Protocol):
     def awaited(self) -> KeysByDatabase:
         """A live view of the keys that they wait for."""
 
+    @property
+    def starting(self) -> Sized:
+        """Those of the commands whose first attempt is yet to start."""
+
+    def take_over(self, command: BoundCommand, words: Words, born: float) -> Any:
+        """Like `begin`, for a write whose first attempt is in flight. Returns that attempt."""
+
     def begin(self, command: BoundCommand, words: Words, target: int) -> Future:
         """Try a command until it finds something or times out. The future gets its reply."""
 

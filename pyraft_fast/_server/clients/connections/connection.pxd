@@ -82,7 +82,30 @@ cdef class Connection(Requester):
     @cython.locals(was_free=bint)
     cpdef emit(self, value, source=*)
     cdef _encode(self, value, source)
+    cdef bint _is_outage(self, value) except -1
     cdef bint _control(self, dict value, source) except -1
+    cpdef block(self, parked=*)
+    @cython.locals(is_lost=bint, is_cancelled=bint, was_free=bint)
+    cpdef unblock(self, value, source)
+
+
+cpdef kept_answer(value)
+
+
+cdef class FirstAttempt(Requester):
+    cdef readonly object cmd, otherwise
+    cdef Connection _connection
+    cdef BoundCommand _command
+    cdef object _born, _value, _call
+    cdef bint _is_move, _has_value, _is_done
+
+    cpdef deliver(self, value, source)
+    @cython.locals(connection=Connection, is_sendable=bint)
+    cpdef proceed(self)
+
+
+@cython.locals(attempt=FirstAttempt)
+cpdef FirstAttempt first_attempt(Connection connection, BoundCommand command, words, bint is_move)
 
 
 cdef class Fanout(Requester):

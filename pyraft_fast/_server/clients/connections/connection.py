@@ -34,10 +34,12 @@ from typing import Any, Protocol, cast
 
 from pyraft_fast._base.refusals import TooManyClients
 from pyraft_fast._calling.packed_calls import pack_reply
+from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import wrap_answer
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._config.address import address_of
 from pyraft_fast._native._queues import Numbers, Queue
+from pyraft_fast._native._raw_text import has_raw
 from pyraft_fast._native._resp import drain, encode_into
 from pyraft_fast._native._system import send_some
 from pyraft_fast._output.loggers import get_logger
@@ -46,7 +48,7 @@ from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer
 from pyraft_fast._server.clients.connections.connection_state import GATE, NOTHING, ConnectionState
-from pyraft_fast._server.clients.connections.parked import ParkedReply
+from pyraft_fast._server.clients.connections.parked import Parked, ParkedReply
 from pyraft_fast._server.clients.connections.reply_budget import ReplyBudget
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
@@ -55,6 +57,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._store.channels import PubSubMessage, deliver_each
+from pyraft_fast._store.copies import handed_out
 from pyraft_fast._store.targets import NOWHERE
 from pyraft_fast.errors import (
     ClusterDown,
@@ -331,14 +334,18 @@ class Connection(Requester):
         elif value.done():
             self.reply(value.value, command)
         else:
-            parked = value if isinstance(value, ParkedReply) else None
-            self.block(parked)
-            if parked is not None:
-                parked.expect_connection()  # its strings need not be decoded for Python
-                if self._expects_single_server():
-                    parked.outlast_outages()  # wait on, instead of failing with CLUSTERDOWN
-            call_soon = self.front.loop.call_soon_threadsafe
-            value.add_serving_callback(lambda done: call_soon(self.unblock, done.value, command))
+            self.block()
+            self.unblock_with(value, command)
+
+    def unblock_with(self, answer: Future, command: BoundCommand) -> None:
+        """Have a future answer the command that blocks this connection."""
+        if isinstance(answer, ParkedReply):
+            self.state.park(answer)
+            answer.expect_connection()  # its strings need not be decoded for Python
+            if self._expects_single_server():
+                answer.outlast_outages()  # wait on, instead of failing with CLUSTERDOWN
+        call_soon = self.front.loop.call_soon_threadsafe
+        answer.add_serving_callback(lambda done: call_soon(self.unblock, done.value, command))
 
     def _update_reading(self) -> None:
         """Pause or resume reading from the socket, as the state asks."""
@@ -761,7 +768,7 @@ class Connection(Requester):
         self.flush()
         return self.state.is_behind
 
-    def block(self, parked: ParkedReply | None = None) -> None:
+    def block(self, parked: Parked | None = None) -> None:
         """Hold back further commands until `unblock` answers the current one."""
         self.state.block(parked)
         self.expect(1)
@@ -782,6 +789,102 @@ class Connection(Requester):
         if was_free and _is_free(value, source):
             self._free_bytes = len(self.out)
         self.flush_replies()
+
+
+def kept_answer(value: object) -> object:
+    """An answer for a socket, which later commands cannot change while it waits to be encoded."""
+    # The usual copy would decode the raw strings. It is not needed, because a reply with those is
+    # never a container that the data still hold.
+    return value if has_raw(value) else handed_out(value)
+
+
+class FirstAttempt(Requester):
+    """A blocking pop that is expected to find an element, and so is sent as a plain write.
+
+    It blocks its connection, since no later command may overtake a pop that has to wait after all.
+    Usually it just passes the element on. In any other case it builds the `Waiter` that the command
+    would have had from the start, and leaves all decisions to that: after a miss or an error, if
+    the answer has to be held, or if the client leaves or is unblocked meanwhile.
+    """
+
+    cmd: list[str]
+    otherwise: None
+    _connection: Connection
+    _command: BoundCommand
+    _is_move: bool  # its element stays in the data, where a later command might change it
+    _born: float
+    _value: object  # from `deliver`, until it is passed on
+    _has_value: bool
+    _is_done: bool  # the connection has the answer
+    _call: Any  # the waiter's attempt, once this one has become that
+
+    def sender(self) -> Requester:
+        return self._connection
+
+    def deliver(self, value: object, source: object) -> None:
+        if self._call is not None or isinstance(value, (Wait, BaseException)):
+            self.hand_over().deliver(value, source)
+        else:
+            may_change = self._is_move and type(value) is not str
+            self._value = kept_answer(value) if may_change else value
+            self._has_value = True
+
+    def proceed(self) -> None:
+        connection = self._connection
+        is_sendable = connection.transport is not None and connection.front.reader.holder is None
+        if self._call is None and is_sendable:
+            self._is_done = True
+            connection.unblock(self._value, self._command)
+        else:
+            self.hand_over().proceed()
+
+    def drop_replies(self, error: RaftException) -> None:
+        self.hand_over().drop_replies(error)
+
+    def hand_over(self) -> Any:
+        """Build the waiter, unless there is one, and return its attempt."""
+        if self._call is None:
+            connection = self._connection
+            waits = connection.front.dispatch_table.waits
+            self._call = waits.take_over(self._command.whole, self.cmd, self._born)
+            connection.unblock_with(self._call.waiter, self._command)
+            if connection.transport is None:
+                self._call.waiter.leave(None)
+            if self._has_value:
+                self._call.deliver(self._value, self._command)
+        return self._call
+
+    # As the connection's `parked`
+
+    def done(self) -> bool:
+        return self._is_done
+
+    def leave(self, answer: object) -> None:
+        if not self._is_done:
+            self.hand_over().waiter.leave(answer)
+
+    def dismiss(self, answer: object) -> None:
+        if not self._is_done:
+            self.hand_over().waiter.dismiss(answer)
+
+    def end_input(self, answer: object) -> None:
+        self.hand_over().waiter.end_input(answer)
+
+
+def first_attempt(
+    connection: Connection, command: BoundCommand, words: list[str], is_move: bool
+) -> FirstAttempt:
+    """Make a `FirstAttempt`. In compiled code, this is cheaper than a constructor."""
+    attempt = FirstAttempt.__new__(FirstAttempt)
+    attempt._init_requester()
+    attempt.cmd = words
+    attempt._connection = connection
+    attempt._command = command
+    attempt._is_move = is_move
+    attempt._born = connection.front.loop.time()
+    attempt.otherwise = attempt._value = attempt._call = None
+    attempt._has_value = attempt._is_done = False
+    return attempt
 
 
 def connections_of(front: Front) -> Mapping[int, Connection]:

@@ -12,4 +12,7 @@ cdef class ConnectionState:
     cpdef bint wants_input(self, bint is_authenticated, Py_ssize_t unparsed_bytes) except -1
     cpdef retry(self)
     cpdef wait_for(self, reason)
+    cpdef block(self, parked=*)
+    cpdef park(self, parked)
+    cpdef unblock(self)
     cdef _change_wait(self, wait)

@@ -29,7 +29,7 @@ from enum import Enum, auto
 from typing import Final
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._server.clients.connections.parked import ParkedReply
+from pyraft_fast._server.clients.connections.parked import Parked
 from pyraft_fast.errors import check
 
 READ_AHEAD_BYTES: Final = 64 * KIB
@@ -61,6 +61,8 @@ class WaitReason(Enum):
 # Looking a member up in its class is slow, so hot code uses these names.
 NOTHING: Final = WaitReason.NOTHING
 GATE: Final = WaitReason.GATE
+BLOCKED: Final = WaitReason.BLOCKED
+PARKED: Final = WaitReason.PARKED
 
 
 class ConnectionState:
@@ -71,7 +73,7 @@ class ConnectionState:
         self.is_open = True  # `phase` is OPEN
         self.wait = NOTHING
         self.is_blocked = False  # `wait` is BLOCKED or PARKED
-        self.parked: ParkedReply | None = None  # the running command's reply, while PARKED
+        self.parked: Parked | None = None  # the running command's reply, while PARKED
         self.is_behind = False  # too much of its output is unread or unconfirmed
         self._is_unread = False
         self._is_unconfirmed = False
@@ -111,10 +113,16 @@ class ConnectionState:
         """The dispatcher's attempt has ended, because further commands must wait."""
         self._change_wait(reason)
 
-    def block(self, parked: ParkedReply | None = None) -> None:
+    def block(self, parked: Parked | None = None) -> None:
         """The running command will be answered later, and further ones must wait for that."""
-        self._change_wait(WaitReason.BLOCKED if parked is None else WaitReason.PARKED)
+        self._change_wait(BLOCKED)
         self.is_blocked = True
+        if parked is not None:
+            self.park(parked)
+
+    def park(self, parked: Parked) -> None:
+        """The command that blocks the connection may wait indefinitely."""
+        self.wait = PARKED
         self.parked = parked
 
     def unblock(self) -> None:

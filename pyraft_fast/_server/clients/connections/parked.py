@@ -5,9 +5,23 @@ or on CLIENT UNBLOCK. So a connection keeps such a future as `parked`, and ends 
 methods below. The subclasses are in `waiters`, `replicas` and `rdb_export`.
 """
 
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Protocol
 
 from pyraft_fast.future import Future
+
+
+class Parked(Protocol):
+    """A connection's `parked`: a `ParkedReply`, or a pop that gets one only when it needs it."""
+
+    @property
+    def cmd(self) -> Sequence[Any]: ...
+    @property
+    def otherwise(self) -> Any: ...
+    def done(self) -> bool: ...
+    def leave(self, answer: object) -> None: ...
+    def dismiss(self, answer: object) -> None: ...
+    def end_input(self, answer: object) -> None: ...
 
 
 class ParkedReply(Future):

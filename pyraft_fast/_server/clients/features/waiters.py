@@ -18,6 +18,9 @@ Unlike in Redis, time passes during attempt 2. A client of another node may take
 time out or disconnect. `Waits._tried` deals with those cases. If B has pipelined a further command,
 attempt 2 is proposed ahead of that one (`fills`).
 
+A client's pop that finds an element at once needs none of this, and gets no `Waiter` unless that
+turns out to be wrong (`FirstAttempt`).
+
 A write is tried as a no-op, without the log, while its command's `noop_score` is high enough. We
 set that score to steer each attempt.
 """
@@ -38,7 +41,11 @@ from pyraft_fast._commands.spec import Source
 from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._native._raw_text import decode_raw, has_raw
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._server.clients.connections.connection import connections_of
+from pyraft_fast._server.clients.connections.connection import (
+    FirstAttempt,
+    connections_of,
+    kept_answer,
+)
 from pyraft_fast._server.clients.connections.parked import ParkedReply
 from pyraft_fast._server.clients.features.fills import FILLS, Fill, fills_of
 from pyraft_fast._server.clients.program.calls import Call
@@ -188,20 +195,19 @@ class Waiter(ParkedReply):
 class WaiterCall(Call):
     """One run of a waiter's command."""
 
-    __slots__ = ("is_ahead", "promised", "waiter")
+    __slots__ = ("is_ahead", "is_taken_over", "promised", "waiter")
 
     waiter: Waiter
     is_ahead: bool  # it was proposed before the write that is to serve it had run
+    is_taken_over: bool  # it began as a `FirstAttempt`
     promised: tuple[Any, ...]  # its keys in `Front.promised`
 
     def deliver(self, value: object, source: object) -> None:
         """Park at once, so that no later entry can touch the keys unnoticed."""
         if isinstance(value, Wait):
             self.waiter.waits.park(self.waiter, value)
-        if self.waiter.is_for_connection and has_raw(value):
-            # The usual copy would decode the raw strings. It is not needed, because a reply with
-            # those is never a container that the data still hold.
-            self.value = value
+        if self.waiter.is_for_connection:
+            self.value = kept_answer(value)
         else:
             super().deliver(value, source)
 
@@ -224,7 +230,7 @@ class Waits:
         self.put_back_elsewhere: Callable[[Any, int], Future] | None = None  # in another group
         self.waiters: dict[Waiter, None] = {}
         self._paused: WeakSet[Waiter] = WeakSet()  # only their callers' futures keep them
-        self._new: deque[Waiter] = deque()  # their first attempt is yet to start
+        self.starting: deque[Waiter] = deque()  # their first attempt is yet to start
         self._starts = 0  # in this turn
         self._put_backs = 0
         self.posted: deque[None] = deque()  # one item per call that the loop has yet to run
@@ -259,19 +265,36 @@ class Waits:
 
     def begin(self, command: BoundCommand, words: Words, target: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
-        waiter = Waiter(self, command, words, target, self.loop.time())
-        self.waiters[waiter] = None
-        self._queues.setdefault(waiter.database, {})  # watch this database from now on
-        self._new.append(waiter)
+        waiter = self._new_waiter(command, words, target, self.loop.time())
+        self.starting.append(waiter)
         self._start_some()
         return waiter
 
+    def take_over(self, command: BoundCommand, words: Words, born: float) -> WaiterCall:
+        """Build the waiter of a `FirstAttempt`, and return the call that must get its result."""
+        waiter = self._new_waiter(command, words, command.target, born)
+        attempt = self._new_attempt(waiter, waiter.words())
+        attempt.is_taken_over = True
+        self._front.calls.adopt(attempt)
+        return attempt
+
+    def _take_over_all(self) -> None:
+        for client in connections_of(self._front).values():
+            if isinstance(client.state.parked, FirstAttempt):
+                client.state.parked.hand_over()
+
+    def _new_waiter(self, command: BoundCommand, words: Words, target: int, born: float) -> Waiter:
+        waiter = Waiter(self, command, words, target, born)
+        self.waiters[waiter] = None
+        self._queues.setdefault(waiter.database, {})  # watch this database from now on
+        return waiter
+
     def _start_some(self) -> None:
-        while self._new and self._starts < STARTS_PER_TURN:
+        while self.starting and self._starts < STARTS_PER_TURN:
             if not self._starts:
                 self.loop.call_soon(self._next_turn)
             self._starts += 1
-            waiter = self._new.popleft()
+            waiter = self.starting.popleft()
 
             # Try the command on the local data. We set the lowest score at which a write is treated
             # as a no-op. If the sample finds nothing, the score holds, and the first attempt needs
@@ -308,11 +331,8 @@ class Waits:
         if words is None:
             return
 
-        waiter.is_trying = True
-        attempt = WaiterCall(words, waiter.worker_offset, Future(words))
-        attempt.waiter = waiter
+        attempt = self._new_attempt(waiter, words)
         attempt.is_ahead = is_ahead
-        attempt.promised = ()
         if is_ahead:
             self._front.proposer.follow(attempt)  # so that even a read runs at this very place
         if waiter.wait is not None and waiter.wait.takes:
@@ -323,6 +343,15 @@ class Waits:
             attempt.promised = waiter.keys
             for key in waiter.keys:
                 self._front.promised[key] = self._front.promised.get(key, 0) + 1
+        self._front.calls.resume(attempt, waiter.command)
+
+    def _new_attempt(self, waiter: Waiter, words: Any) -> WaiterCall:
+        """Make the call for a waiter's next attempt, whose result goes to `_tried`."""
+        waiter.is_trying = True
+        attempt = WaiterCall(words, waiter.worker_offset, Future(words))
+        attempt.waiter = waiter
+        attempt.is_ahead = attempt.is_taken_over = False
+        attempt.promised = ()
 
         def tried(done: Future) -> None:
             try:
@@ -331,7 +360,7 @@ class Waits:
                 self.loop.call_soon(fail, error, None, words)  # raises it, which halts the node
 
         attempt.future.add_serving_callback(tried)
-        self._front.calls.resume(attempt, waiter.command)
+        return attempt
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
         """Act on the result of an attempt: answer the caller, or let it go on waiting.
@@ -366,6 +395,8 @@ class Waits:
             self.pause(waiter)
             if waiter.has_missed:  # a key was touched between `park` and now
                 self._try(waiter)
+            elif attempt.is_taken_over:  # the rest of its entry may have run without tracking
+                self.touched({waiter.database: waiter.keys})
             return
         if isinstance(value, SURELY_NOT) and waiter.keys:
             self.loop.call_later(RETRY_SECONDS, self._try, waiter)  # it keeps waiting
@@ -523,6 +554,7 @@ class Waits:
 
         Callers in this process keep waiting, since they have no other node to go to.
         """
+        self._take_over_all()
         clients = connections_of(self._front).values()
         blocked = [
             (client, client.state.parked)
@@ -536,6 +568,7 @@ class Waits:
 
     def end_all(self, error: RaftException) -> None:
         """Dismiss all waiters."""
+        self._take_over_all()
         for waiter in [*self.waiters, *self._paused]:
             self.dismiss(waiter, error)
 

@@ -377,9 +377,13 @@ class CallQueue:
 
         It skips the gate. An example is putting back an element whose BLPOP has lost its caller.
         """
+        self.adopt(call)
+        self._write(call, call.target)
+
+    def adopt(self, call: Call) -> None:
+        """Count a call that has not come through the gate, and hold its answer like any other."""
         call.calls = self
         self.count += 1
-        self._write(call, call.target)
 
     def _write(self, call: Call, target: int) -> None:
         try:

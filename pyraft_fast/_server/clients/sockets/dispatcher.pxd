@@ -3,7 +3,9 @@ cimport cython
 from pyraft_fast._native._resp cimport Parser
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.clients.client_state cimport InputBuffer
-from pyraft_fast._server.clients.connections.connection cimport Connection
+from pyraft_fast._server.clients.connections.connection cimport (
+    Connection, FirstAttempt, first_attempt
+)
 from pyraft_fast._server.clients.connections.connection_state cimport ConnectionState
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.features.transactions cimport Transaction, exec_words
@@ -28,7 +30,7 @@ cdef class Dispatcher:
     cdef Py_ssize_t _unanswered_bytes, _exec_answer, _handler_answer
     cdef Py_ssize_t _read_answer, _earlier_read_answer
     cdef long long _read_serial
-    cdef object _waits
+    cdef object _waits, _starting
     cdef dict _waiters, _awaited
     cdef list _fills
     cdef bint _is_pumping
@@ -58,6 +60,10 @@ cdef class Dispatcher:
     cdef bint _may_fill(self, BoundCommand command, words) except -1
     @cython.locals(client=Connection, reader=Reader)
     cdef _start(self, BoundCommand command, words)
+    @cython.locals(whole=BoundCommand)
+    cdef bint _finds_element(self, BoundCommand command, words) except -1
+    @cython.locals(client=Connection, attempt=FirstAttempt)
+    cdef _pop(self, BoundCommand command, words)
     @cython.locals(client=Connection)
     cdef _add_to_transaction(self, Transaction transaction, BoundCommand command, words)
     cdef _run_reads(self)

@@ -4,6 +4,7 @@
 
     a write             joins the open batch, if `client.budget` has room for its expected reply
     a read or a no-op   joins the client's run of reads; a read right behind a write piggybacks
+    a blocking pop      joins the open batch too if it has something to pop, but holds back the rest
     after MULTI         is queued in `client.transaction`
     any other           runs here: `at_once`, or alone when all earlier ones are answered
 
@@ -22,7 +23,7 @@ from pyraft_fast._commands.pins import mark_as_text
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
-from pyraft_fast._server.clients.connections.connection import Connection
+from pyraft_fast._server.clients.connections.connection import Connection, first_attempt
 from pyraft_fast._server.clients.connections.connection_state import GATE, NOTHING, WaitReason
 from pyraft_fast._server.clients.features import debugger, monitor, subscriptions, transactions
 from pyraft_fast._server.clients.features.fills import FILLS, Fill
@@ -55,6 +56,7 @@ class Dispatcher:
         self._waits = self._front.dispatch_table.waits
         self._waiters = self._waits.waiters
         self._awaited = self._waits.awaited
+        self._starting = self._waits.starting
         self._fills: list[Fill] = []  # of the latest write or transaction
 
         # These last for one call of `pump`.
@@ -397,9 +399,34 @@ class Dispatcher:
                 self._write(command, words)
             elif command.write or client.waiting:
                 return WaitReason.ANSWERS
+            elif self._finds_element(command, words):
+                self._pop(command, words)
             else:
                 client.run_alone(command, words)
         return NOTHING
+
+    def _finds_element(self, command: BoundCommand, words: list[str]) -> bool:
+        """Whether a command is a built-in blocking write that, by our data, need not wait."""
+        whole = command.whole
+        if whole is command or whole.noop is None or whole.runs_program:
+            return False
+        if self._starting:  # these callers came first, and have yet to try
+            return False
+        try:  # this is only a guess, so it needs neither the lock nor the exact time
+            return whole.noop(self._front.host, words) is NotImplemented
+        except RaftException:
+            return False
+
+    def _pop(self, command: BoundCommand, words: list[str]) -> None:
+        client = self.connection
+        command.stats.calls += 1
+        attempt = first_attempt(client, command, words, command.name in FILLS)
+        try:
+            self._front.proposer.write(attempt, words, command.target)
+        except CommandError as error:
+            client.reply(error)
+        else:
+            client.block(attempt)
 
     def _add_to_transaction(
         self, transaction: Transaction, command: BoundCommand, words: list[str]
