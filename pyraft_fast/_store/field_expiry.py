@@ -56,10 +56,11 @@ class FieldExpiry:
     def schedule(self, key: Hashable, value: ExpiringHash) -> None:
         """Index a hash. Call this after it is stored at a key, or a field has got a deadline."""
         self._store.has_expiring_fields = True
-        for clock, index in enumerate(self._indexes):
+        for clock in 0, 1:
             first = value.field_deadlines.first(clock)
             if first is None:
                 continue
+            index = self._indexes[clock]
             if index.peek(key) is None:
                 self._sweep(clock)
             index.set(key, -first[0] if clock else first[0])

@@ -90,6 +90,7 @@ _DURATION_SECONDS_MAX: Final = 20 * 365 * 86_400
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 
 _PACKED: Final[type] = Packed  # mypyc looks an imported name up at each use
+_EXPIRING_HASH: Final[Any] = ExpiringHash
 
 # Tell the native keyspace how our value types hold their elements, so that it can digest them: as a
 # deque (RUN), in blocks, in an attribute `items` or `scores`, or as a dict (TREE). `pack_as` names
@@ -529,7 +530,14 @@ class Store:
 
     def _is_expired_hash(self, key: Key) -> bool:
         """Whether the key holds a hash whose fields have all expired."""
-        return self.data.kind(key) is ExpiringHash and self.fields.are_all_due_at(key)
+        # Once a hash has had deadlines, every command asks this. So most are ruled out quickly.
+        value = self.get_raw(key)
+        if type(value) is _EXPIRING_HASH:
+            if not value.field_deadlines.has_due(self.now_ms, self.wall_ms):
+                return False
+        elif type(value) is not _PACKED and not isinstance(value, dict):
+            return False
+        return self.data.kind(key) is _EXPIRING_HASH and self.fields.are_all_due_at(key)
 
     def kind(self, key: Key) -> type | None:
         """The type of a key's live value, or None. Unlike `find`, this unpacks nothing."""
@@ -700,6 +708,12 @@ class Store:
     def may_expire(self) -> bool:
         """Whether any key or field may have a deadline."""
         return len(self.deadlines) > 0 or self.has_expiring_fields
+
+    def may_expire_at(self, key: Key) -> bool:
+        """Whether this key, or one of its fields, may have a deadline."""
+        if key in self.deadlines:
+            return True
+        return self.has_expiring_fields and self.data.kind(key) is _EXPIRING_HASH
 
     def next_deadline_ms(self) -> int | None:
         """The earliest deadline of any key or field, by the log's clock, or None."""

@@ -1,6 +1,7 @@
 """Lifetimes of hash fields, with the replies and errors of Redis 8. See `_store.field_expiry`."""
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Any, Final, cast
 
 from pyraft_fast._base import event_classes
@@ -25,6 +26,7 @@ PERSISTENT: Final = -1
 REFUSED: Final = 0
 CHANGED: Final = 1
 DELETED: Final = 2
+_EXPIRING_HASH: Final[Any] = ExpiringHash  # mypyc looks an imported name up at each use
 
 # Each option of a command, with the error for a second one of its kind. Options with the same error
 # exclude each other.
@@ -41,6 +43,7 @@ _OF_SET: Final[_Choices] = (
     | dict.fromkeys(["FNX", "FXX"], _ONLY_ONE.format("FXX or FNX"))
     | dict.fromkeys(["NX", "XX"], _ONLY_ONE.format("XX or NX"))  # about the key, as in Valkey
 )
+_OF_SETTING: Final = frozenset({"NX", "XX", "FNX", "FXX"})  # the conditions of HSETEX
 
 
 class _FieldRequest:
@@ -107,21 +110,48 @@ def _fields(words: Words) -> Words:
     return words[4:]
 
 
+def _check_type(store: Store, key: Key) -> None:
+    """Raise WrongType unless the key is a hash or missing. That precedes errors in arguments."""
+    hash_of(store.find(key))
+
+
+def _has_due(store: Store, value: Any) -> bool:
+    if type(value) is not _EXPIRING_HASH:
+        return False
+    has_due: bool = value.field_deadlines.has_due(store.now_ms, store.wall_ms)
+    return has_due
+
+
 def _fetch(store: Store, key: Key, fields: Words) -> dict[Any, Any]:
     """The hash that a write is about to use; an empty dict if the key is missing."""
-    value = hash_of(store.find_for_write(key))
-    if type(value) is ExpiringHash:
+    value: Any = hash_of(store.find_for_write(key))
+    if _has_due(store, value):
         store.fields.drop_due(key, value, fields)
-    return value
+    fetched: dict[Any, Any] = value
+    return fetched
 
 
-def _deadline_in(value: dict[Any, Any], field: Key) -> int | None:
-    return value.field_deadlines.peek(field) if type(value) is ExpiringHash else None
+def _settled(store: Store, key: Key) -> dict[Any, Any] | None:
+    """The hash that a no-op may be answered from. None if a write might have to tidy it up."""
+    value = hash_of(store.find(key))
+    return value if value and not _has_due(store, value) else None
 
 
-def _persist(value: dict[Any, Any], fields: Words) -> None:
-    if type(value) is ExpiringHash:
-        value.persist(fields)
+def _deadline_in(value: Any, field: Key) -> int | None:
+    deadline: int | None = None
+    if type(value) is _EXPIRING_HASH:
+        deadline = value.field_deadlines.peek(field)
+    return deadline
+
+
+def _has_deadline(value: dict[Any, Any], fields: Words) -> bool:
+    return any(_deadline_in(value, field) is not None for field in fields)
+
+
+def _persist(value: Any, fields: Words) -> None:
+    if type(value) is _EXPIRING_HASH:
+        for field in fields:
+            value.field_deadlines.discard(field)
 
 
 def _remove(store: Store, key: Key, value: dict[Any, Any], fields: Words) -> list[object]:
@@ -173,8 +203,7 @@ def _persists(diff: events.KeyDiff) -> bool:
         _parse(cast(Store, diff.store), diff.words, 2, _OF_GET),
         diff.was.get(diff.words[1], {}),
     )
-    has_deadline = any(_deadline_in(value, field) is not None for field in request.fields)
-    return "PERSIST" in request.options and has_deadline
+    return "PERSIST" in request.options and _has_deadline(value, request.fields)
 
 
 def _on_getex(diff: events.KeyDiff, reply: list[object]) -> Iterator[events.Event]:
@@ -205,7 +234,7 @@ def _allows(store: Store, options: list[str], old: int | None, new: int) -> bool
 
 
 def _set_lifetimes(store: Store, words: Words, unit: str) -> list[int]:
-    hash_of(store.find(words[1]))  # a wrong type is reported before wrong arguments
+    _check_type(store, words[1])
     deadline = _deadline(store, words[2], unit, words[0])
     request = _parse(store, words, 3, _OF_EXPIRE)
     fields = request.fields
@@ -225,6 +254,22 @@ def _set_lifetimes(store: Store, words: Words, unit: str) -> list[int]:
     return reply
 
 
+def _sets_no_lifetime(unit: str, context: Context, words: Words) -> object:
+    """Answer if every field is missing, or keeps its deadline because of NX, XX, GT or LT."""
+    store = context.store
+    value = _settled(store, words[1])
+    if value is None:
+        return NotImplemented
+    deadline = _deadline(store, words[2], unit, words[0])
+    request = _parse(store, words, 3, _OF_EXPIRE)
+    reply = []
+    for field in request.fields:
+        if field in value and _allows(store, request.options, _deadline_in(value, field), deadline):
+            return NotImplemented
+        reply.append(REFUSED if field in value else MISSING)
+    return reply
+
+
 _EXPIRING: Final[dict[str, Any]] = {
     "level": 4, "grows": False, "fast": True, "argument_steps": 50, "needs_key": True,
     "events": events.Rule(_on_expire),
@@ -235,6 +280,7 @@ _EXPIRING: Final[dict[str, Any]] = {
     f"HEXPIRE key seconds {CONDITION} {FIELDS}",
     "7.4.0",
     "Sets the time to live of fields.",
+    noop=partial(_sets_no_lifetime, "EX"),
     **_EXPIRING,
 )
 def do_hexpire(context: Context, words: Words) -> list[int]:
@@ -245,6 +291,7 @@ def do_hexpire(context: Context, words: Words) -> list[int]:
     f"HPEXPIRE key milliseconds {CONDITION} {FIELDS}",
     "7.4.0",
     "Sets the time to live of fields.",
+    noop=partial(_sets_no_lifetime, "PX"),
     **_EXPIRING,
 )
 def do_hpexpire(context: Context, words: Words) -> list[int]:
@@ -255,6 +302,7 @@ def do_hpexpire(context: Context, words: Words) -> list[int]:
     f"HEXPIREAT key unix-time {CONDITION} {FIELDS}",
     "7.4.0",
     "Sets the expiry time of fields.",
+    noop=partial(_sets_no_lifetime, "EXAT"),
     **_EXPIRING,
 )
 def do_hexpireat(context: Context, words: Words) -> list[int]:
@@ -265,10 +313,18 @@ def do_hexpireat(context: Context, words: Words) -> list[int]:
     f"HPEXPIREAT key ms-time {CONDITION} {FIELDS}",
     "7.4.0",
     "Sets the expiry time of fields.",
+    noop=partial(_sets_no_lifetime, "PXAT"),
     **_EXPIRING,
 )
 def do_hpexpireat(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "PXAT")
+
+
+def _persists_nothing(context: Context, words: Words) -> object:
+    value, fields = _settled(context.store, words[1]), _fields(words)
+    if value is None or _has_deadline(value, fields):
+        return NotImplemented
+    return [PERSISTENT if field in value else MISSING for field in fields]
 
 
 @COMMANDS.write(
@@ -276,6 +332,7 @@ def do_hpexpireat(context: Context, words: Words) -> list[int]:
     "7.4.0",
     "Removes the expiry time of fields.",
     needs_key=True,
+    noop=_persists_nothing,
     level=4,
     grows=False,
     fast=True,
@@ -283,7 +340,7 @@ def do_hpexpireat(context: Context, words: Words) -> list[int]:
     events=events.when("hpersist", lambda _, reply: CHANGED in reply),
 )
 def do_hpersist(context: Context, words: Words) -> list[int]:
-    hash_of(context.store.find(words[1]))
+    _check_type(context.store, words[1])
     fields, reply = _fields(words), []
     value = _fetch(context.store, words[1], fields)
     for field in fields:
@@ -343,7 +400,20 @@ def _set_values(words: Words) -> slice:
 
 def _estimate(context: Context, words: Words) -> int:
     value = context.store.data.live(words[1])
-    return sum(element(value.get(word)) for word in words[4:]) if isinstance(value, dict) else 0
+    total = 0
+    if isinstance(value, dict):
+        for at in range(4, len(words)):
+            found = value.get(words[at])
+            if found is not None:  # most of the words in front of the fields are none
+                total += element(found)
+    return total
+
+
+def _removes_nothing(context: Context, words: Words) -> object:
+    value, fields = _settled(context.store, words[1]), _fields(words)
+    if value is None or any(field in value for field in fields):
+        return NotImplemented
+    return [None] * len(fields)
 
 
 @COMMANDS.write(
@@ -351,6 +421,7 @@ def _estimate(context: Context, words: Words) -> int:
     "8.0.0",
     "Returns fields and removes them.",
     needs_key=True,
+    noop=_removes_nothing,
     level=4,
     grows=False,
     access="RW",
@@ -362,9 +433,20 @@ def _estimate(context: Context, words: Words) -> int:
 )
 def do_hgetdel(context: Context, words: Words) -> list[object]:
     store = context.store
-    hash_of(store.find(words[1]))
+    _check_type(store, words[1])
     fields = _fields(words)
     return _remove(store, words[1], _fetch(store, words[1], fields), fields)
+
+
+def _only_gets(context: Context, words: Words) -> object:
+    """Answer an HGETEX that neither sets nor removes a deadline."""
+    value = _settled(context.store, words[1])
+    request = _parse(context.store, words, 2, _OF_GET)
+    if value is None or request.deadline is not None:
+        return NotImplemented
+    if "PERSIST" in request.options and _has_deadline(value, request.fields):
+        return NotImplemented
+    return [value.get(field) for field in request.fields]
 
 
 @COMMANDS.write(
@@ -372,6 +454,7 @@ def do_hgetdel(context: Context, words: Words) -> list[object]:
     "8.0.0",
     "Returns fields and sets their expiry time.",
     needs_key=True,
+    noop=_only_gets,
     level=4,
     grows=False,
     access="RW",
@@ -382,7 +465,7 @@ def do_hgetdel(context: Context, words: Words) -> list[object]:
 )
 def do_hgetex(context: Context, words: Words) -> list[object]:
     store, key = context.store, words[1]
-    hash_of(store.find(key))
+    _check_type(store, key)
     request = _parse(store, words, 2, _OF_GET)
     deadline, fields = request.deadline, request.fields
     value = _fetch(store, key, fields)
@@ -395,10 +478,31 @@ def do_hgetex(context: Context, words: Words) -> list[object]:
     return [value.get(field) for field in fields]
 
 
+def _is_refused(value: dict[Any, Any], request: _FieldRequest) -> bool:
+    """Whether a condition keeps HSETEX from setting its fields."""
+    options = request.options
+    if ("NX" if value else "XX") in options:
+        return True
+    return any(("FNX" if field in value else "FXX") in options for field in request.fields)
+
+
+def _has_condition(words: Words) -> bool:
+    """Whether a condition comes first in HSETEX, or right behind the time."""
+    return option(words[2]) in _OF_SETTING or option(words[4]) in _OF_SETTING
+
+
+def _sets_nothing(context: Context, words: Words) -> object:
+    value = _settled(context.store, words[1])
+    request = _parse(context.store, words, 2, _OF_SET, width=2)
+    return 0 if value is not None and _is_refused(value, request) else NotImplemented
+
+
 @COMMANDS.write(
     f"HSETEX key [NX|XX] [FNX|FXX] {TIMES} [KEEPTTL] FIELDS numfields field value ...",
     "8.0.0",
     "Sets fields and their expiry time.",
+    noop=_sets_nothing,
+    noop_if=_has_condition,
     level=4,
     fast=True,
     argument_steps=50,
@@ -410,9 +514,7 @@ def do_hsetex(context: Context, words: Words) -> int:
     request = _parse(store, words, 2, _OF_SET, width=2)
     options, deadline, fields = request.options, request.deadline, request.fields
     value = _fetch(store, key, fields)
-    if ("NX" if value else "XX") in options:
-        return 0
-    if any(("FNX" if field in value else "FXX") in options for field in fields):
+    if _is_refused(value, request):
         return 0
     if not value:
         store.data.keep(key, value)

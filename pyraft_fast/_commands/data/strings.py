@@ -402,7 +402,11 @@ def do_getdel(context: Context, words: Words) -> object:
 
 
 def _only_gets(context: Context, words: Words) -> object:
-    return do_get(context, words) if len(words) == 2 else NotImplemented
+    """Answer a GETEX without options, or one that persists a key without a deadline."""
+    persists = len(words) == 3 and option(words[2]) == "PERSIST"
+    if len(words) == 2 or (persists and words[1] not in context.store.deadlines):
+        return do_get(context, words)
+    return NotImplemented
 
 
 @COMMANDS.write(

@@ -86,19 +86,26 @@ def _loose_number(text: str) -> float:
 
 def _lex_bound(word: object) -> _Bound:
     text = str(word)
-    if text in ("-", "+"):
-        return _Bound(None, text == "+")
-    if text[:1] not in ("(", "["):
+    is_open = text.startswith("(")
+    if is_open or text.startswith("["):
+        return _Bound(byte_text(text[1:]), is_open)
+    if text != "-" and text != "+":
         raise CommandError(_NOT_LEX)
-    return _Bound(byte_text(text[1:]), text[0] == "(")
+    return _Bound(None, text == "+")
 
 
-def _lex_place(store: Store, ranks: Any, bound: _Bound, above: bool) -> int:
+def _lex_places(store: Store, ranks: Any, low: _Bound, high: _Bound) -> tuple[int, int]:
     size = len(ranks)
+    has_several_scores = size > 1 and ranks.place_of_score(ranks.flat(0, 1)[1], True) < size
+    is_scored = has_several_scores and store.allows(rules.SCORED_LEX_RANGES)
+    start = _lex_place(ranks, low, low.open, is_scored)
+    return start, _lex_place(ranks, high, not high.open, is_scored)
+
+
+def _lex_place(ranks: Any, bound: _Bound, above: bool, is_scored: bool) -> int:
     if bound.value is None:
-        return size if bound.open else 0
-    has_several_scores = size > 1 and ranks.flat(0, 1)[1] != ranks.flat(size - 1, size)[1]
-    if has_several_scores and store.allows(rules.SCORED_LEX_RANGES):
+        return len(ranks) if bound.open else 0
+    if is_scored:
         return _place_among_scores(ranks, bound.value, above)
     place: int = ranks.place_of_key(bound.value, above)
     return place
@@ -197,8 +204,7 @@ def _read_bound(by: str, word: object) -> _Bound:
 def _places(by: str, store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
     ranks = ranks_of(value)
     if by == "LEX":
-        start = _lex_place(store, ranks, low, low.open)
-        return start, _lex_place(store, ranks, high, not high.open)
+        return _lex_places(store, ranks, low, high)
     start = ranks.place_of_score(low.value, low.open)
     return start, ranks.place_of_score(high.value, not high.open)
 
@@ -350,6 +356,7 @@ def do_zremrangebyscore(context: Context, words: Words) -> int:
     "ZREMRANGEBYLEX key min max",
     "2.8.9",
     "Removes a lexical range.",
+    noop=partial(_has_none_by, "LEX"),
     grows=False,
     key_flags="RW delete",
     repeatable=True,

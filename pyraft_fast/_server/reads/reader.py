@@ -19,6 +19,7 @@ from pyraft_fast._commands.data.quick_reads import ELEMENTS_MAX
 from pyraft_fast._commands.gate import still_loading
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.running_loop import set_loop
+from pyraft_fast._commands.syntax import ONE_KEY
 from pyraft_fast._native._ahead import warm_reads
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
@@ -358,6 +359,11 @@ class Reader:
             return True
         store = self.host.store
         if not (command.target or store.may_expire):
+            return True
+        # A fast built-in command looks at nothing but its keys.
+        spec = command.spec
+        has_one_key = spec.fast and spec.keys == ONE_KEY and not command.runs_program
+        if has_one_key and not (command.target or store.may_expire_at(words[1])):
             return True
         now_ms = store.now_ms
         self._begin_read(now_ms + NOOP_HORIZON_MS)

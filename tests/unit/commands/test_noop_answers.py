@@ -30,6 +30,8 @@ KEYS = [
     ["pfadd k 1"],
     ["hset k 1 1 a b"],
     ["hsetex k ex 99 fields 2 1 2 a b"],
+    ["hset k 1 1 a b", "hpexpire k 1 fields 1 1"],  # likewise, a field that is not removed yet
+    ["hset k a b"],
     ["rpush k 1 a 1"],
     ["sadd k 1 a"],
     ["zadd k 1 1 0 a"],

@@ -28,6 +28,10 @@ IDLE = {
     "ZADD z 1 m": 0, "ZADD z GT CH 0 m": 0, "ZADD none XX INCR 1 m": None, "EXPIRE none 5": 0,
     "EXPIRE k 5 XX": 0, "PERSIST k": 0, "GETEX k": "1", "MSETNX none 1 k 2": 0, "LPOP none 2": [],
     "RPOPLPUSH none l": None, "LMPOP 1 none LEFT": [], "ZREMRANGEBYSCORE z 5 9": 0,
+    "ZREMRANGEBYLEX z [x [y": 0, "GETEX k PERSIST": "1", "HGETEX h FIELDS 2 f g": ["1", None],
+    "HGETEX h PERSIST FIELDS 1 f": ["1"], "HPERSIST h FIELDS 2 f g": [-1, -2],
+    "HEXPIRE h 5 XX FIELDS 2 f g": [0, -2], "HGETDEL h FIELDS 1 g": [None],
+    "HSETEX h FNX FIELDS 1 f 2": 0, "HSETEX h EX 5 FXX FIELDS 1 g 2": 0,
 }  # fmt: skip
 # The deadline is far off, since a leader adds an entry of its own when a key is due.
 MADE = ("SADD s a b c", "RPUSH l 1", "ZADD z 1 m", "HSET h f 1", "SET k 1", "SET due 1 EX 600")
@@ -189,6 +193,21 @@ def test_the_no_op_check_does_not_see_expired_keys(tmp_path: Path) -> None:
         assert client.ask("SADD s a") == 1
         assert client.ask("SETNX k 3") == 1
         assert client.ask("GET k") == "3"
+
+
+@pytest.mark.parametrize("ending", ["PEXPIRE h 400", "HPEXPIRE h 400 FIELDS 1 f"])
+def test_a_no_op_does_not_rest_on_a_deadline_that_is_about_to_pass(
+    tmp_path: Path, ending: str
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("HSETNX h f 1", "HSETNX lasting f 1", ending)
+        reader = service(node).front.reader
+        command = rows(node)["HSETNX"]
+
+        def answer(key: str) -> object:
+            return node.in_loop(lambda: reader.sample_noop(command, ["HSETNX", key, "f", "2"]))
+
+        assert (answer("h"), answer("lasting")) == (NotImplemented, 0)
 
 
 def test_a_suspected_no_op_becomes_a_write_if_the_round_finds_other_data(tmp_path: Path) -> None:
