@@ -103,21 +103,27 @@ cdef inline bint put_bytes(Writer out, data) except -1:
     return True
 
 
+cdef inline int put_unsigned(Writer out, uint64_t number) except -1:
+    if number < 0x80:
+        return put_head(out, number, 0, 0)
+    if number <= 0xFF:
+        return put_head(out, 0xCC, number, 1)
+    if number <= 0xFFFF:
+        return put_head(out, 0xCD, number, 2)
+    if number <= 0xFFFFFFFFULL:
+        return put_head(out, 0xCE, number, 4)
+    return put_head(out, 0xCF, number, 8)
+
+
 cdef inline bint put_int(Writer out, value) except -1:
     cdef int overflow = 0
     cdef long long number = PyLong_AsLongLongAndOverflow(value, &overflow)
     if overflow or number < -32:
         return False
-    if number < 0x80:
+    if number < 0:
         put_head(out, number & 0xFF, 0, 0)
-    elif number <= 0xFF:
-        put_head(out, 0xCC, number, 1)
-    elif number <= 0xFFFF:
-        put_head(out, 0xCD, number, 2)
-    elif number <= 0xFFFFFFFFLL:
-        put_head(out, 0xCE, number, 4)
     else:
-        put_head(out, 0xCF, number, 8)
+        put_unsigned(out, number)
     return True
 
 
@@ -151,6 +157,7 @@ cdef inline bint put_common(Writer out, data) except -1:
 
 @cython.final
 @cython.no_gc
+@cython.freelist(4)
 cdef class Writer:
     """Collects the bytes of one value."""
 
@@ -162,6 +169,10 @@ cdef class Writer:
         if put_common(self, data):
             return 0
         return self.put_encoded(self.encode(data))
+
+    cpdef int put_number(self, unsigned long long number) except -1:
+        """Like `put`, for a number that is not negative. It needs no Python object."""
+        return put_unsigned(self, number)
 
     cpdef int put_encoded(self, bytes encoded) except -1:
         """Append bytes that are msgpack already."""
@@ -228,6 +239,7 @@ cdef inline ascii_text(const unsigned char *data, Py_ssize_t size):
 
 @cython.final
 @cython.no_gc
+@cython.freelist(4)
 cdef class Reader:
     """A position in the bytes of one value. They need not be valid."""
 

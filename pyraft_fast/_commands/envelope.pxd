@@ -4,9 +4,12 @@ from pyraft_fast._commands.machine_call cimport with_words
 
 cdef Py_ssize_t _SESSION_AT, _NUMBER_AT, _UNTIL_AT, _COMMAND_AT, _NAME_LENGTH
 cdef str _KEEPS_TYPES
+cdef object integer, positive
 
 
 @cython.final
+@cython.no_gc
+@cython.freelist(64)
 cdef class NumberedWrite:
     cdef readonly str session
     cdef readonly object number, until_ms, command_hash
@@ -21,5 +24,3 @@ cpdef inner_name(wrapped)
 cpdef Py_ssize_t inner_length(wrapped) except? -1
 cpdef NumberedWrite read_envelope(wrapped, bint has_hashes)
 cpdef session_of(wrapped)
-@cython.locals(text=str)
-cdef _parsed(word, parse)

@@ -9,12 +9,11 @@ write's value instead of its RESP.
 """
 
 import zlib
-from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._native._entry import packb
-from pyraft_fast._store.words import INTEGER_CHARS_SURE, Words, integer, positive
+from pyraft_fast._store.words import Words, integer, positive
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._plain import pack_words
 
@@ -124,22 +123,13 @@ def read_envelope(wrapped: Words, has_hashes: bool) -> NumberedWrite:
     command_hash = 0
     if has_hashes and type(number) is str and ":" in number:
         number, _, digits = number.partition(":")
-        command_hash = _parsed(digits, positive)
+        command_hash = positive(digits)
     return NumberedWrite(
         session_of(wrapped),
-        _parsed(number, positive),
-        _parsed(wrapped[_UNTIL_AT], integer),
+        positive(number),
+        integer(wrapped[_UNTIL_AT]),
         command_hash,
     )
-
-
-def _parsed(word: object, parse: Callable[[object], int]) -> int:
-    """`parse(word)`, with a shortcut for the long positive numbers that every envelope has."""
-    if type(word) is str:
-        text = word
-        if len(text) <= INTEGER_CHARS_SURE and text.isascii() and text.isdigit() and text[0] != "0":
-            return int(text)
-    return parse(word)
 
 
 def session_of(wrapped: Words) -> str:

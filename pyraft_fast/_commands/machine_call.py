@@ -48,7 +48,8 @@ class MachineCall(list):  # type: ignore[type-arg]  # Cython takes no subscript 
 
 def machine_call(words: Iterable[Any], source: CallSource, traceparent: str | None) -> MachineCall:
     """Make a call."""
-    call = MachineCall(words)
+    call = MachineCall.__new__(MachineCall)  # a third of the cost of calling the class
+    call += words
     call.source = source
     call.traceparent = traceparent
     return call

@@ -16,6 +16,7 @@ cdef class Writer:
     cpdef int begin_array(self, Py_ssize_t count) except -1
     cpdef int begin_map(self, Py_ssize_t count) except -1
     cpdef bytes finish(self)
+    cpdef int put_number(self, unsigned long long number) except -1
 
 
 @cython.final

@@ -6,10 +6,15 @@ from pyraft_fast._native._msgpack cimport Writer, new_writer
 from pyraft_fast._store.results cimport LoggedResult, Result
 
 
+cdef object packb
+
+
 @cython.final
+@cython.no_gc
 cdef class ResultHeader:
     cdef readonly bytes id, base, results, moments
-    cdef readonly object term, since_ms, until_ms, changing, parts, batches, moment_us
+    cdef readonly unsigned long long term, since_ms, until_ms, changing, parts, moment_us
+    cdef readonly object batches
 
     @cython.locals(out=Writer, has_moments=bint)
     cpdef bytes encode(self)

@@ -96,19 +96,21 @@ class ResultHeader:
         out.put_encoded(SIGNATURE)
         out.put(self.id)
         out.put(self.base)
-        out.put(self.term)
-        out.put(self.since_ms)
-        out.put(self.until_ms)
-        out.put(self.changing)
-        out.put(self.parts)
+        out.put_number(self.term)
+        out.put_number(self.since_ms)
+        out.put_number(self.until_ms)
+        out.put_number(self.changing)
+        out.put_number(self.parts)
         out.put(self.results)
         out.begin_array(len(self.batches))
-        for batch in self.batches:
-            out.begin_array(len(batch))
-            for number in batch:
-                out.put(number)
+        for incarnation, start, number, count in self.batches:
+            out.begin_array(4)
+            out.put_number(incarnation)
+            out.put_number(start)
+            out.put_number(number)
+            out.put_number(count)
         if has_moments:
-            out.put(self.moment_us)
+            out.put_number(self.moment_us)
             out.put(self.moments)
         return out.finish()
 

@@ -12,6 +12,7 @@ A store with a name instead of a number belongs to the program or the system, an
 the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.
 """
 
+import operator
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, NamedTuple, Protocol
@@ -78,6 +79,7 @@ class Databases[StoreT: OwnedDatabase]:
 
     __slots__ = (
         "_attached",
+        "_digested_parts",
         "_main",
         "_others",
         "_store_names",
@@ -97,6 +99,7 @@ class Databases[StoreT: OwnedDatabase]:
         self._main = main
         self._others: dict[Number, StoreT] = {}
         self._store_names: dict[str, list[str]] = {}  # the names of the stores, by machine
+        self._digested_parts: dict[tuple[Number, str], DigestedCommand] = {}  # see `change`
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.seed = b""  # the cluster's seed for random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
@@ -198,11 +201,13 @@ class Databases[StoreT: OwnedDatabase]:
         if not self.is_digesting or store.tracker.is_digesting:
             return run(store)
 
-        part = _Part(name_in(name, number), lambda node, words: run(store))
-        # `command.function(node, words)` runs the part, and leaves the digest of its changes with
-        # the store's tracker for `take_touched`. Our part ignores both arguments.
-        command = DigestedCommand(part, store.tracker, store.data, store.deadlines)
-        result: T = command.function(None, None)
+        command = self._digested_parts.get((number, name))
+        if command is None:
+            part = _Part(name_in(name, number), operator.call)
+            command = DigestedCommand(part, store.tracker, store.data, store.deadlines)
+            self._digested_parts[number, name] = command
+        # This calls `run(store)`, and leaves the digest with the tracker for `take_touched`.
+        result: T = command.function(run, store)
         return result
 
     def exchange(self, one: int, other: int) -> None:

@@ -10,6 +10,8 @@ cdef object packb, PackedAnswer
 
 
 @cython.final
+@cython.no_gc
+@cython.freelist(64)
 cdef class StoreChange:
     cdef readonly object store_name, removed
     cdef readonly dict items, deadlines

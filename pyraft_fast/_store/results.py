@@ -158,7 +158,7 @@ def _result(
 ) -> Result:
     out = new_writer(_pack_uncommon, False)
     out.begin_array(3)
-    out.put(kind)
+    out.put_number(kind)
     out.put(packed)
     out.begin_array(len(deltas))
     is_exact = True
@@ -180,6 +180,8 @@ def _put_delta(out: Writer, delta: StoreChange) -> bool:
     is_exact = _put_items(out, delta.items) & _put_items(out, delta.deadlines)
     if delta.is_cleared:
         out.put(None)
+    elif not delta.removed:
+        out.begin_array(0)
     else:
         out.begin_array(len(delta.removed))
         for name in delta.removed:  # they are among the items
@@ -201,11 +203,16 @@ def _is_exact(value: object) -> bool:
     """Whether a name or a stored value surely comes out of the log as it went in.
 
     A subclass loses its class there. Other text than ASCII may change too: "\\udcc3\\udca9" stands
-    for two bytes that are no text by themselves, and comes out as one letter. A patch is a list.
+    for two bytes that are no text by themselves, and comes out as one letter.
     """
     if type(value) is str:
         text = value
         return text.isascii()
+    if type(value) is list:  # a patch, or one of its slices
+        for piece in value:  # noqa: SIM110 - a cdef function cannot have a generator
+            if not _is_exact(piece):
+                return False
+        return True
     kind = type(value)
     return value is None or kind is bytes or kind is int or kind is float or kind is bool
 

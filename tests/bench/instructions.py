@@ -110,6 +110,7 @@ class Row(NamedTuple):
 ROWS = [
     *(Row(name, 1, 1) for name in ("SET", "EVALSHA", "handler", "machine")),
     *(Row(name, CLIENTS, depth) for name in WORKLOADS for depth in (1, DEPTH)),
+    Row("machine", 1, 32),
     Row("SET", CLIENTS, DEPTH, is_tracked=True),
 ]
 

@@ -3,7 +3,10 @@ cimport cython
 from pyraft_fast._commands.envelope cimport (
     NumberedWrite, inner_command, inner_length, inner_name, read_envelope
 )
+from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
+
+cdef int HASHED_REPEATS, PACKED_REPEATS
 
 cpdef _record(name, number, until_ms, sessions)
 cdef bytes _encoded(value, command)
@@ -11,6 +14,7 @@ cdef bytes _encoded(value, command)
 
 cdef class Once:
     cdef object _store, _databases, _sessions, _answers, _hashes, _execute, _agreement
+    cdef object _numbers, _deadlines, _touch
     cdef dict _details, _known
     cdef Py_ssize_t _written
 

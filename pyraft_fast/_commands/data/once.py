@@ -51,6 +51,7 @@ from pyraft_fast._commands.envelope import (
 from pyraft_fast._commands.signed_names import unsigned
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._commands.syntax import UNLIMITED
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode
 from pyraft_fast._store.agreement import Agreement, unpinned
 from pyraft_fast._store.copies import handed_out
@@ -105,6 +106,9 @@ class Once:
         self._store = store  # database 0, which has the time
         self._databases = store.databases
         self._sessions = store.databases.enter(SESSIONS)
+        self._numbers = self._sessions.data
+        self._deadlines = self._sessions.deadlines
+        self._touch = store.tracker.listeners.touch
         self._answers = store.databases.enter(ANSWERS).data
         self._hashes = store.databases.enter(HASHES).data
         self._details: dict[str, tuple[int, str]] = {}  # by session, with the write's number
@@ -155,12 +159,11 @@ class Once:
         if not words_min <= inner_length(words) <= words_max:
             raise arity_error(str(inner_name(words)).lower())
         now_ms = self._store.now_ms
-        sessions = self._sessions
         if write.until_ms > now_ms + AHEAD_MS_MAX:
             raise CommandError(
                 f"the time of a write is at most {AHEAD_MS_MAX} ms ahead of RAFT.CLOCK"
             )
-        if len(sessions.data) >= SESSIONS_MAX and write.session not in sessions.data:
+        if len(self._numbers) >= SESSIONS_MAX and write.session not in self._numbers:
             raise TryAgain(
                 f"there are {SESSIONS_MAX:,} sessions of clients, which is the most: clients that "
                 "are closed in order end theirs, all others end after an hour"
@@ -176,7 +179,7 @@ class Once:
             self._databases.change(SESSIONS, ONCE, partial(_record, name, number, until_ms))
         else:
             _record(name, number, until_ms, self._sessions)
-        self._store.tracker.listeners.touch((ONCE, name))  # a retry may be blocked on another node
+        self._touch((ONCE, name))  # a retry may be blocked on another node
         if write.command_hash:
             self._hashes[name] = write.command_hash
         else:
@@ -213,9 +216,9 @@ class Once:
 
     def newest(self, name: str, time_ms: int) -> int:
         """The number of a session's latest write, or 0 if the session is unknown at that time."""
-        if self._sessions.deadlines.get(name, 0) <= time_ms:
+        if self._deadlines.get(name, 0) <= time_ms:
             return 0
-        return self._sessions.data.get(name) or 0
+        return get_untracked(self._numbers, name) or 0
 
     def find(self, write: NumberedWrite) -> PackedAnswer | RawReply | None:
         """Return the stored answer of a repeated write, or None if the write may run now.

@@ -217,7 +217,7 @@ class MachineWriteDriver:
                 break
             if not (pipeline.is_duplicate(batch) or self._start(batch, now)):
                 break
-            pipeline.dequeue(batch)
+            pipeline.dequeue()
             now = self._monotonic()
         self._seal_open_entry(now)
 
@@ -280,9 +280,9 @@ class MachineWriteDriver:
         self._entry_count += 1
         out = new_writer(packb, False)
         out.begin_array(3)
-        out.put(self._applier.incarnation)
-        out.put(self._proposer.start)
-        out.put(self._entry_count)
+        out.put_number(self._applier.incarnation)
+        out.put_number(self._proposer.start)
+        out.put_number(self._entry_count)
         return out.finish()
 
     # Running calls
@@ -486,9 +486,12 @@ class MachineWriteDriver:
             self._send_outgoing()
 
     def _send_outgoing(self) -> None:
-        proposals, self._outgoing = self._outgoing, []
+        proposals = self._outgoing
+        if not proposals:
+            return
+        self._outgoing = []
         consensus = self._state.consensus
-        if consensus is not None and proposals:
+        if consensus is not None:
             # `propose` uses shared memory, and is faster than the pipe. But it takes only a batch
             # of this node, without a timestamp.
             first = proposals[0]

@@ -16,6 +16,7 @@ cdef object packb
 
 @cython.final
 @cython.no_gc
+@cython.freelist(8)
 cdef class BatchId:
     cdef readonly object incarnation
     cdef readonly unsigned long long start, number
@@ -126,5 +127,5 @@ cdef PendingBatch _pending_batch(
 cpdef PendingBatch received_batch(sent)
 @cython.locals(has_timed_out=bint)
 cpdef PendingBatch own_batch(incarnation, unsigned long long start, SentBatch sent)
-@cython.locals(size=Py_ssize_t, change=StoreChange)
-cdef Py_ssize_t _bytes_in(list changes) except -1
+@cython.locals(size=Py_ssize_t, change=StoreChange, is_shortened=bint)
+cdef Py_ssize_t _bytes_in(Result result) except -1

@@ -392,7 +392,7 @@ class PendingEntry:
             self.errors[self.next_position()] = result.answer
         if result.changes:
             self.changes.append(result.changes)
-            self.change_bytes += _bytes_in(result.changes)
+            self.change_bytes += _bytes_in(result)
 
         self._has_wait |= result.is_wait
         self.is_on_trial = False
@@ -531,11 +531,13 @@ class PendingEntry:
         return [batch.next_attempt(self.expiries, self._ahead_ms) for batch in self.batches]
 
 
-def _bytes_in(changes: list[StoreChange]) -> int:
-    """Estimate the memory of a call's changes. Its logged result may hold only small patches."""
-    size = 0
-    for change in changes:
+def _bytes_in(result: Result) -> int:
+    """Estimate the memory of a call's changes."""
+    size = len(result.data)
+    is_shortened = result.deltas != result.changes  # its bytes may then hold only small patches
+    for change in result.changes:
         size += ITEM_BYTES * (len(change.items) + len(change.deadlines))
-        for name, stored in change.items.items():
-            size += len(name) + (len(stored) if isinstance(stored, (bytes, str)) else 0)
+        if is_shortened:
+            for name, stored in change.items.items():
+                size += len(name) + (len(stored) if isinstance(stored, (bytes, str)) else 0)
     return size

@@ -144,13 +144,14 @@ class MachineWritePipeline(OwnEntries):
         """Put an entry in flight. The driver does so after its first time slice."""
         self._in_flight.append(entry)
 
-    def dequeue(self, taken: PendingBatch) -> None:
-        """Remove a batch that has started, has joined an entry, or is a duplicate.
+    def dequeue(self) -> None:
+        """Remove the first batch, which has started, has joined an entry, or is a duplicate.
 
         The rest of its session moves to the back. So the nodes take turns, and none of them times
         out behind another's backlog.
         """
-        self._queue.remove(taken)
+        taken = self._queue[0]
+        del self._queue[0]
         if len(self._queue) > 1:
             self._queue += self._take_session(taken.id)
 
@@ -235,7 +236,8 @@ class MachineWritePipeline(OwnEntries):
     def entries_applied(self, state_id: bytes) -> bool:
         """Forget the entries that are done. Returns True if the others had to start over."""
         while self._in_flight and self._is_done(self._in_flight[0]):
-            entry = self._in_flight.pop(0)
+            entry = self._in_flight[0]
+            del self._in_flight[0]
             entry.end()
 
         # If the oldest results do not build on the applied state, something else has changed the

@@ -1,16 +1,18 @@
 cimport cython
 
-from pyraft_fast._commands.envelope cimport inner_command, is_wrapped
+from pyraft_fast._commands.envelope cimport inner_command, inner_name, is_wrapped
 from pyraft_fast._commands.machine_call cimport machine_call, trace_of
 
 cdef Py_ssize_t BATCH_CALLS_MAX
-cdef object SYSTEM_TARGET
+cdef long long SYSTEM_TARGET
 cdef dict _names
 
 cpdef str name_of(spelling)
 
 
 @cython.final
+@cython.no_gc
+@cython.freelist(64)
 cdef class BatchedCall:
     cdef readonly str name
     cdef readonly object words, envelope
@@ -32,9 +34,10 @@ cdef class CallTally:
     cdef clear_tally(self)
     cdef bint needs_leader(self) noexcept
     cdef bint must_close(self) noexcept
+    @cython.locals(has_envelope=bint)
     cdef tally(self, long long target, words, dict checksums, list calls, long long position)
     cdef _tally_system_command(self, words, dict checksums, list calls, long long position)
-    cdef _count(self, long long checksum, words, envelope, list calls, long long position)
+    cdef _count(self, long long checksum, words, bint has_envelope, list calls, long long position)
 
 
 @cython.final

@@ -17,7 +17,7 @@ and `handoff` decides who executes the batch.
 
 from typing import Any, Final
 
-from pyraft_fast._commands.envelope import inner_command, is_wrapped
+from pyraft_fast._commands.envelope import inner_command, inner_name, is_wrapped
 from pyraft_fast._commands.machine_call import BATCH, machine_call, trace_of
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast._store.agreement import AGREE, unpinned
@@ -110,21 +110,18 @@ class CallTally:
         name = words[0]
         checksum = None if target else checksums.get(name)
         if checksum is not None:
-            self._count(checksum, words, None, calls, position)
+            self._count(checksum, words, False, calls, position)
         elif target == SYSTEM_TARGET:
             self._tally_system_command(words, checksums, calls, position)
         elif target <= 0 and "." in name:
             # It may still be a call: inside RAFT.ONCE, in another database, or spelled unusually.
-            envelope = None
-            if is_wrapped(words):
-                envelope = words
-                words = inner_command(envelope)
-            name = str(words[0])
+            has_envelope = is_wrapped(words)
+            name = str(inner_name(words) if has_envelope else name)
             checksum = checksums.get(name)
             if checksum is None:
                 checksum = checksums.get(name_of(name))
             if checksum is not None:
-                self._count(checksum, words, envelope, calls, position)
+                self._count(checksum, words, has_envelope, calls, position)
 
     def _tally_system_command(
         self, words: Any, checksums: dict[str, int], calls: list[BatchedCall] | None, position: int
@@ -146,14 +143,16 @@ class CallTally:
         self,
         checksum: int,
         words: list[Any],
-        envelope: list[Any] | None,
+        has_envelope: bool,
         calls: list[BatchedCall] | None,
         position: int,
     ) -> None:
         self.schema_checksum += checksum
         self.call_count += 1
-        if calls is not None:
-            calls.append(_batched_call(words, envelope, position))
+        if calls is not None and has_envelope:
+            calls.append(_batched_call(inner_command(words), words, position))
+        elif calls is not None:
+            calls.append(_batched_call(words, None, position))
 
     def add_trace(self, position: int, traceparent: str) -> None:
         """Let the leader run the call at `position` inside its caller's trace."""

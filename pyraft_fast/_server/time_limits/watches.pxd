@@ -29,7 +29,7 @@ cdef class ReadWatch(Watch):
 @cython.final
 cdef class WriteWatch(Watch):
     cdef readonly str hung
-    cdef object _leases, _link, _monotonic, _on_slow
+    cdef object _leases, _link, _acquire, _release, _monotonic, _on_slow
     cdef double _began, _reported_until
     cdef bint _is_in_pipeline
 

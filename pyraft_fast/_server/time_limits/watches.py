@@ -161,6 +161,8 @@ class WriteWatch(Watch):
         self.hung = ""
         self._leases = host.store.databases.enter(ttl_pause.TABLES).data  # see `has_leases` there
         self._link = link
+        self._acquire = self.lock.acquire
+        self._release = self.lock.release
         self._monotonic = system.monotonic
         self._on_slow = on_slow
         self._began = 0.0
@@ -197,11 +199,14 @@ class WriteWatch(Watch):
     def end(self) -> float:
         """End the slice, and report any delay that the watchdog has not. Returns the time."""
         now = self._monotonic()
-        with self.lock:
+        self._acquire()  # quicker than `with`
+        try:
             is_slow = self.report_delay(now) or now - self._began >= BUSY_SECONDS
             # The link belongs to the loop again, so the watchdog must report nothing more.
             self._is_in_pipeline = False
             self.hung = ""
+        finally:
+            self._release()
         if is_slow:
             self._on_slow()
         return now

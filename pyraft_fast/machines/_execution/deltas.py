@@ -5,7 +5,9 @@ may be one "clear". That is safe because a result is stored only in the state fr
 computed. The leader sees that state through an `Overlay`.
 """
 
-from pyraft_fast._base.thresholds import thresholds
+from typing import Final
+
+from pyraft_fast._base.thresholds import subscribe, thresholds
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.results import StoreChange, Stored, clearing_change, store_change
@@ -14,17 +16,33 @@ from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.overlay import Overlay
 
 
+class Sizes:
+    """Our thresholds, in fields that compiled code reads quickly."""
+
+    def __init__(self) -> None:
+        subscribe(self._copy)
+
+    def _copy(self) -> None:
+        self.cleared_items_min = thresholds.cleared_items_min
+        self.patched_item_bytes_min = thresholds.patched_item_bytes_min
+
+
+sizes: Final = Sizes()
+
+
 def short_delta(overlay: Overlay, change: StoreChange) -> StoreChange:
     """One store's changes as they go into the log. `overlay` shows the store before them."""
     # After `self.orders.clear()`, the log should not have to name each of a million items.
-    if len(change.removed) >= thresholds.cleared_items_min and _removes_all(overlay, change):
+    if len(change.removed) >= sizes.cleared_items_min and _removes_all(overlay, change):
         kept = {name: stored for name, stored in change.items.items() if stored is not None}
         return clearing_change(change, kept)
 
     items = _with_patches(overlay, change.items)
-    moved = _moved_names(overlay, change)
-    if items is change.items and not (moved or change.removed):
+    # `is_timed` covers the deadlines of uncommitted calls, and `stored_deadlines` has the others.
+    may_have_deadlines = bool(overlay.is_timed or overlay.stored_deadlines)
+    if items is change.items and not (change.removed or may_have_deadlines):
         return change
+    moved = _moved_names(overlay, change, may_have_deadlines)
     return store_change(change.store_name, items, change.deadlines, moved)
 
 
@@ -46,7 +64,7 @@ def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Store
     patched = items
     for name, stored in items.items():
         is_patchable = type(stored) is bytes or type(stored) is str
-        if is_patchable and len(stored) >= thresholds.patched_item_bytes_min:
+        if is_patchable and len(stored) >= sizes.patched_item_bytes_min:
             old = overlay.find(name)
             if type(old) is type(stored):
                 if patched is items:
@@ -55,7 +73,7 @@ def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Store
     return patched
 
 
-def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
+def _moved_names(overlay: Overlay, change: StoreChange, may_have_deadlines: bool) -> list[str]:
     """The items that were gone and are set again, which puts them at the end of their table.
 
     A table keeps the order of insertion, as a dict does. The log lists these names as removed, so
@@ -68,8 +86,6 @@ def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
             if change.items.get(name) is not None:
                 moved.append(name)
 
-    # `is_timed` covers the deadlines of uncommitted calls, and `stored_deadlines` has the others.
-    may_have_deadlines = overlay.is_timed or overlay.stored_deadlines
     if may_have_deadlines:
         # An expired item may still be in the store. Setting it creates a new item, which must not
         # inherit the old one's position.

@@ -126,7 +126,7 @@ class EncodedStore(WriteSet):
 
     def capture(self, captured: list[StoreChange]) -> None:
         """Append the command's changes to `captured`, for the log."""
-        changes = dict(self.changes)
+        changes, self.changes = self.changes, {}
 
         # In the log, a changed item loses its deadline unless one is listed. So we list those of
         # the items that were changed in place, and need not list None for a changed item.

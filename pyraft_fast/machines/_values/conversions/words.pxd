@@ -1,14 +1,11 @@
-cimport cython
-
 from pyraft_fast.machines._values.conversions.state cimport StateConversions
 from pyraft_fast.machines._values.purpose cimport Purpose
 
-cdef object decode, PackedArgument
+cdef object decode, natural, PackedArgument
 
 
 cdef class WordConversions(StateConversions):
     cpdef plain(self, value, bint has_zones=*)
-    @cython.locals(text=str)
     cpdef read(self, word, bint is_typed=*)
     cpdef parse(self, word, Purpose purpose)
     cpdef data_in(self, word)

@@ -17,6 +17,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect as msgspec_types
 
+from pyraft_fast._store.words import natural
 from pyraft_fast.machines._values import losses, plain
 from pyraft_fast.machines._values.conversions.base import may_name_zone
 from pyraft_fast.machines._values.conversions.state import StateConversions
@@ -33,7 +34,6 @@ from pyraft_fast.machines._values.purpose import (
 )
 from pyraft_fast.protocol._plain import PackedArgument
 
-INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 # Begins a prepared word, which is bytes, and goes on with the argument's msgpack. No client can
 # forge one: Redis words are strings, and a Python client's bytes with this prefix become a string
 # too.
@@ -97,10 +97,8 @@ class WordConversions(StateConversions):
         """The value in a word; `is_typed` if a Python caller sent it. Raises ValidationError."""
         if type(word) is self.kind and self.is_simple:
             return word
-        if type(word) is str and self.kind is int:
-            text = word  # typed as str in the .pxd, for speed
-            if text.isascii() and text.isdigit() and text[0] != "0" and len(text) < INT_DIGITS:
-                return int(text)  # as msgspec does, in a third of the time
+        if type(word) is str and self.kind is int and (number := natural(word)) >= 0:
+            return number  # as msgspec does, in a fraction of the time
         return self.parse(word, ARGUMENT if is_typed else TEXT)
 
     def parse(self, word: Any, purpose: Purpose) -> Any:

@@ -53,7 +53,7 @@ class Leader:
         """Start the next batch that is no duplicate, and do not run its call yet."""
         pipeline = self.pipeline
         while (queued := pipeline.next_queued()) is not None:
-            pipeline.dequeue(queued)
+            pipeline.dequeue()
             if not pipeline.is_duplicate(queued):
                 queued.find_calls(CHECKSUMS, {})
                 assert pipeline.admit(queued)
