@@ -6,6 +6,7 @@ part of the id, that fact is in every list of ancestors, and nodes of earlier re
 Those releases drew only odd ids.
 """
 
+import hashlib
 from collections.abc import Sequence
 from itertools import pairwise
 from random import Random
@@ -24,3 +25,9 @@ def recovered_cluster_id(rng: Random) -> int:
 def replaced_clusters(ancestors: Sequence[int], cluster: int) -> list[int]:
     """Return those of a cluster's ancestors, given oldest first, that `recover` has replaced."""
     return [parent for parent, child in pairwise([*ancestors, cluster]) if child % 2 == 0]
+
+
+def node_id(nid: str) -> str:
+    """The 40 hex digits by which CLUSTER names a node."""
+    name = str(nid).encode("utf-8", "surrogateescape")
+    return hashlib.sha1(name, usedforsecurity=False).hexdigest()

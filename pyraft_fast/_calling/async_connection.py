@@ -10,7 +10,7 @@ bytes arrive for `silence` seconds. Retrying is up to the caller.
 import asyncio
 import ssl
 from collections import deque
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from pyraft_fast._calling.pending import GATHERED_MAX
@@ -45,12 +45,15 @@ class AsyncConnection(asyncio.BufferedProtocol):
         self.is_open = True
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever
         self._silence_allowed_until = 0.0  # silence is no failure before this time
+        self._check_seconds = silence  # between two checks for silence
+        self._on_silence: Callable[[AsyncConnection], None] | None = None
         self._parser = ReplyParser(text=True)
         self._waiting: deque[Receiver] = deque()
         self._last_contact = 0.0  # when data last arrived, or when waiting began
         self._is_draining = False  # close after the last pending reply
         self._timer: asyncio.TimerHandle | None = None
         self._out: list[bytes] = []  # written at the end of this loop iteration at the latest
+        self._was_lone = False  # the last command was the only one in flight
         self._loop = asyncio.get_running_loop()
         self._transport: Any = None
 
@@ -98,11 +101,18 @@ class AsyncConnection(asyncio.BufferedProtocol):
             raise ConnectionResetError("the connection is closed")
 
         # An idle connection is silent for a good reason, so count only from now.
-        if not self._waiting:
+        is_idle = not self._waiting
+        self._waiting += answers
+        if is_idle:
             self._last_contact = self._silence_allowed_until = self._loop.time()
             if self._timer is None and self._silence:
-                self._timer = self._loop.call_later(self._silence, self._check_silence)
-        self._waiting += answers
+                self._timer = self._loop.call_later(self._check_seconds, self._check_silence)
+            # A caller that makes one call at a time has nothing to gather.
+            if self._was_lone:
+                self._transport.write(data)
+                return
+        else:
+            self._was_lone = False
 
         # Gather commands to save system calls, but send a long burst in parts, so that the node can
         # begin while the program is still making calls.
@@ -116,7 +126,23 @@ class AsyncConnection(asyncio.BufferedProtocol):
         """Wait at least this long for the replies that are pending now."""
         self._silence_allowed_until = max(self._silence_allowed_until, self._loop.time() + seconds)
 
+    def report_silence(self, seconds: float, callback: Callable[[AsyncConnection], None]) -> None:
+        """Call `callback(self)` about every `seconds` while a pending reply fails to arrive.
+
+        Call this only while no reply is pending.
+        """
+        self._check_seconds = min(seconds, self._silence)
+        self._on_silence = callback
+        self._cancel_timer()
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
     def _write(self) -> None:
+        if self._out:
+            self._was_lone = len(self._waiting) == 1
         data, self._out = b"".join(self._out), []
         if data and self.is_open:
             self._transport.write(data)
@@ -127,13 +153,17 @@ class AsyncConnection(asyncio.BufferedProtocol):
         if not self._waiting:
             return
         deadline = max(self._last_contact + self._silence, self._silence_allowed_until)
-        left = deadline - self._loop.time()
-        if left <= 0:
+        now = self._loop.time()
+        if now >= deadline:
             self.close(f"no answer within {self._silence:g} s", TimeoutError)
-        else:
-            # Look again after `silence` at the latest. If the slow reply has come by then, later
-            # commands must not inherit the extra time from `allow_silence`.
-            self._timer = self._loop.call_later(min(left, self._silence), self._check_silence)
+            return
+
+        # Look again after `silence` at the latest. If the slow reply has come by then, later
+        # commands must not inherit the extra time from `allow_silence`.
+        seconds = min(deadline - now, self._check_seconds)
+        self._timer = self._loop.call_later(seconds, self._check_silence)
+        if self._on_silence is not None and now - self._last_contact >= self._check_seconds:
+            self._on_silence(self)
 
     def finish(self) -> None:
         self._is_draining = True
@@ -147,9 +177,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
     ) -> None:
         """Close the connection now and fail all pending replies."""
         self.is_open = False
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._cancel_timer()
         if self._transport is not None:
             self._transport.abort()
         while self._waiting:

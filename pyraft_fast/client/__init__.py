@@ -13,7 +13,7 @@ The way of a command
 1. The client looks up the command's *kind*: whether it reads, writes or may block.
 2. A `ClusterOperation` stands for the command through all its attempts, and chooses a member for
    each. Any member will do, but in a sharded cluster it must belong to the group that owns the
-   key's hash slot. All machines live in group 0.
+   key's hash slot. All machines live in group 0, and their writes go to its leader if they can.
 3. The client reuses or opens a connection. A new one begins with a *handshake*, which logs in,
    checks that the node belongs to the right cluster, and fetches the members and the time.
 4. The operation encodes the request, and decides whether the reply is final.
@@ -31,6 +31,7 @@ Both clients share the decisions, which need no network:
 - `_base`, `_addresses`: the constructor, and the addresses that it takes
 - `_rules`: the handshake, failover and retries
 - `_groups`: which group gets a command
+- `_leader`: whether a machine's write goes straight to the leader
 - `_binding`: which cluster the client belongs to, if its addresses lead to several
 - `_typed`: the encoding of calls
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from pyraft_fast._calling.failures import failure_of
 from pyraft_fast._calling.operation import READ
 from pyraft_fast.client._groups import guess_slot
-from pyraft_fast.client._rules import ClusterOperation, ClusterState, encode_checked
+from pyraft_fast.client._rules import COMMANDS, ClusterOperation, ClusterState, encode_checked
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, ReplyError, Uncertain
 
@@ -96,7 +96,7 @@ class Batches(Client):
         self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: ClusterOperation
     ) -> list[Any]:
         """Send commands to the group's current member in one pipeline, and return their replies."""
-        connection = self._get_connection((group, False), operation.left(time.monotonic()))
+        connection = self._get_connection((group, COMMANDS), operation.left(time.monotonic()))
         try:
             connection.set_timeout(min(self.silence, operation.left(time.monotonic())))
             connection.send(b"".join(map(encode_checked, commands)))
@@ -104,5 +104,5 @@ class Batches(Client):
         except BaseException:
             self._drop(connection)  # its next user would get the replies that we have not read
             raise
-        self._idle[group, False].append(connection)  # back into the pool for ordinary commands
+        self._idle[group, COMMANDS].append(connection)
         return replies

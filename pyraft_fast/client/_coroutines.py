@@ -1,8 +1,8 @@
 """The asyncio client, which pipelines the commands of many tasks over few connections.
 
-Each group gets one shared connection for ordinary commands, and one for calls to machines. A
-blocking command such as BLPOP gets its own, because a node answers a connection in order, and
-everything behind that command would have to wait.
+Each group gets one shared connection for ordinary commands, one for calls to machines, and perhaps
+one to its leader. A blocking command such as BLPOP gets its own, because a node answers a
+connection in order, and everything behind that command would have to wait.
 
 `AsyncClient` is the public face, and `ClusterSender` does the work. A command in flight is a
 future, `ClientCall`, that callbacks drive. A command gets a task only to connect or to block:
@@ -32,7 +32,15 @@ from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._config.address import Address
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
-from pyraft_fast.client._rules import CONNECT_SECONDS, ClusterOperation, ClusterState, PoolKey
+from pyraft_fast.client._leader import LEADER_WAIT_SECONDS
+from pyraft_fast.client._rules import (
+    COMMANDS,
+    CONNECT_SECONDS,
+    LEADER,
+    ClusterOperation,
+    ClusterState,
+    PoolKey,
+)
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
 from pyraft_fast.future import Future
 lazy from pyraft_fast._calling.methods import Calls
@@ -230,9 +238,7 @@ class ClusterSender(Sender):
         except RaftException as error:
             call.failed(error)
             return
-        operation.member = group.current
-        is_for_calls = operation.kind.method is not None
-        key = group, is_for_calls
+        key = group, operation.lane
 
         if operation.kind.waits:
             call.transport = BlockingAttempt(self._spawn(call, self._attempt_blocking(call, key)))
@@ -243,12 +249,12 @@ class ClusterSender(Sender):
             # its address is a learned one, we also check a given one, which may by now lead to a
             # restored cluster.
             for address in group.claim_refresh(connection.member, time.monotonic()):
-                self._refresh(group, address)
+                self._in_background(self._check_member(group, address))
         else:
             self._spawn(call, self._connect_and_send(call, key))
 
-    def _refresh(self, group: ClusterState, member: Address) -> None:
-        task = asyncio.get_running_loop().create_task(self._check_member(group, member))
+    def _in_background(self, work: Coroutine[Any, Any, object]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -287,7 +293,8 @@ class ClusterSender(Sender):
 
     async def _connect_and_send(self, call: ClientCall, key: PoolKey) -> None:
         try:
-            connection = await self._get_connection(key, call.operation.left(time.monotonic()))
+            seconds = call.operation.connect_seconds(time.monotonic())
+            connection = await self._get_connection(key, seconds)
         except (OSError, RaftException) as error:
             call.failed(error)
         else:
@@ -336,7 +343,7 @@ class ClusterSender(Sender):
         """End the sessions, close all connections, and fail the commands that are unanswered."""
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.end_session_commands():
-                connection = await self._get_connection((group, False), CONNECT_SECONDS)
+                connection = await self._get_connection((group, COMMANDS), CONNECT_SECONDS)
                 await within(CONNECT_SECONDS, connection.ask(farewell)[0], "no answer")
 
         self._is_closed = True
@@ -355,10 +362,11 @@ class ClusterSender(Sender):
 
     def _usable_connection(self, key: PoolKey) -> AsyncConnection | None:
         connection = self._shared.get(key)
-        group = key[0]
-        if connection is None or not connection.is_open or connection.member != group.current:
+        if connection is None or not connection.is_open:
             return None
-        return connection if group.may_reuse(connection.cluster) else None
+        group, lane = key
+        is_usable = connection.member == group.member_for(lane)
+        return connection if is_usable and group.may_reuse(connection.cluster) else None
 
     async def _get_connection(self, key: PoolKey, seconds: float) -> AsyncConnection:
         """Return the shared connection, and wait up to `seconds` if it has to be opened."""
@@ -371,16 +379,32 @@ class ClusterSender(Sender):
             if connection is None:
                 if key in self._shared:
                     self._shared[key].finish()  # it closes after its pending replies
-                connection = await self._connect(key, key[0].current, self._client.silence)
+                group, lane = key
+                connection = await self._connect(key, group.member_for(lane), self._client.silence)
                 self._shared[key] = connection
+                if lane == LEADER:
+                    connection.report_silence(
+                        LEADER_WAIT_SECONDS,
+                        lambda silent: self._in_background(self._check_leader(group, silent)),
+                    )
         return connection
+
+    async def _check_leader(self, group: ClusterState, connection: AsyncConnection) -> None:
+        """Close a silent connection to the leader, if the current member knows of another one.
+
+        A hung leader is replaced long before `silence` is over, whereas a slow write must be left
+        to finish.
+        """
+        await self._check_member(group, group.current)
+        if group.leader.address != connection.member:
+            connection.close("it is silent, and no longer known as the leader", TimeoutError)
 
     async def _connect(self, key: PoolKey, member: Address, silence: float) -> AsyncConnection:
         """Open a connection and do the handshake. Raises OSError or RaftException.
 
         The connection fails if it owes a reply and is silent for `silence` seconds; 0 means never.
         """
-        group, is_for_calls = key
+        group, lane = key
         if self._is_closed:
             raise ConnectionResetError("this client is closed")
         connection = await AsyncConnection.open(
@@ -392,7 +416,7 @@ class ClusterSender(Sender):
         try:
             if self._is_closed:  # `close` ran while we were connecting
                 raise ConnectionResetError("this client is closed")
-            handshake, count = group.handshake(is_for_calls)
+            handshake, count = group.handshake(lane)
             sent = time.monotonic()
             answers = connection.ask(handshake, count)
             await within(self._client.silence, answers[-1], "no answer")  # they arrive in order
@@ -406,7 +430,7 @@ class ClusterSender(Sender):
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)
 
             group.finish_handshake(member, replies, sent, received)
-            if is_for_calls:
+            if lane != COMMANDS:
                 connection.expect_packed()
         except BaseException:
             connection.close()
@@ -415,7 +439,7 @@ class ClusterSender(Sender):
 
     async def _check_member(self, group: ClusterState, member: Address) -> bool:
         try:
-            (await self._connect((group, False), member, self._client.silence)).close()
+            (await self._connect((group, COMMANDS), member, self._client.silence)).close()
         except OSError, RaftException:
             return False
         return True

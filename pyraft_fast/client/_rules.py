@@ -2,12 +2,13 @@
 
 A `ClusterState` holds all that a client knows: members, sessions and the cluster's clock. It learns
 from the handshake of each new connection. All commands go to its `current` member until one fails
-there, and then to the next member in the list.
+there, and then to the next member in the list. Only machines' writes may go to the leader instead
+(`_leader`).
 
 A `ClusterOperation` is one command. Its base class decides whether and when a retry is safe. The
 subclass adds the choice of a member. For each attempt, a client calls:
 
-    `route`    to choose the group, to whose current member it then connects
+    `route`    to choose the group, the member and the lane, for which it then needs a connection
     `enter`    to check that the connection leads to the same cluster as before
     `frame`    to get the bytes to send
     `read`     to turn the reply into an answer or an error
@@ -29,8 +30,9 @@ from collections.abc import Iterable, Sequence
 from copy import copy
 from itertools import chain, cycle
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, Literal
 
+from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._base.limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._base.refusals import is_machine_redirection, redirection
 from pyraft_fast._calling.failures import failure_of, failures_with
@@ -48,6 +50,7 @@ from pyraft_fast.client._binding import (
     Sighting,
 )
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
+from pyraft_fast.client._leader import LEADER_WAIT_FRACTION, LEADER_WAIT_SECONDS, KnownLeader
 from pyraft_fast.errors import (
     CommandError,
     Denied,
@@ -75,10 +78,17 @@ DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]  # errors bring cla
 PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # the connection will carry packed calls
 GROUPS: Final = ["RAFT.GROUPS"]
 
+# What a connection carries: ordinary commands, calls to machines, or their writes to the leader.
+type Lane = Literal["commands", "calls", "leader"]
+COMMANDS: Final = "commands"
+CALLS: Final = "calls"
+LEADER: Final = "leader"
+
 # The positions of some replies in a handshake.
 LOGIN_REPLY: Final = 0
 CLOCK_REPLY: Final = 2
 MEMBERS_REPLY: Final = 4  # to SLOTS, or to GROUPS in a sharded cluster
+LEVEL_REPLY: Final = 7
 
 CLOCK_MARGIN_SECONDS: Final = 5.0  # two estimates of a group's clock may differ by this much
 
@@ -158,6 +168,7 @@ class ClusterState:
         self.members = self.given  # those, plus the ones that handshakes reveal
         self._has_warned = False  # that the user may not list the members
         self.current = self.given[0]  # the member to send to
+        self.leader = KnownLeader()
         self.failures = failures_with(errors)  # exception classes, by error code
         self.kinds: dict[str, CommandKind] = {}  # a cache of COMMAND INFO
         level = "default" if reads is None else str(parse_level(reads))
@@ -174,6 +185,7 @@ class ClusterState:
             SLOTS,
             ["SELECT", str(database)],
             DETAILS,
+            ["CLIENT", "CONSISTENCY"],  # tells what "default" stands for on this node
             # This second HELLO asks for the node's identity. It comes last, since a joining node
             # may learn its cluster's id while RAFT.CLOCK waits.
             IDENTIFY,
@@ -219,6 +231,7 @@ class ClusterState:
             group = copy(self)
             group.number = number
             group.clock = ClusterClock()
+            group.leader = KnownLeader()
 
             # Elsewhere, `GROUPS in self._handshake` tells these copies from the main state.
             group._handshake = [GROUPS if words == SLOTS else words for words in self._handshake]
@@ -233,9 +246,13 @@ class ClusterState:
 
     # Connections
 
-    def handshake(self, is_for_calls: bool) -> tuple[bytes, int]:
+    def member_for(self, lane: Lane) -> Address:
+        """The member to which a lane's connections should lead now."""
+        return (self.leader.address if lane == LEADER else None) or self.current
+
+    def handshake(self, lane: Lane) -> tuple[bytes, int]:
         """The handshake for a new connection, and the number of replies to expect."""
-        commands = [*self._handshake, PACKED] if is_for_calls else self._handshake
+        commands = self._handshake if lane == COMMANDS else [*self._handshake, PACKED]
         return b"".join(map(encode_command, commands)), len(commands)
 
     def recognize(self, member: Address, replies: Sequence[Any]) -> KnownCluster | None:
@@ -308,6 +325,8 @@ class ClusterState:
             raise TryAgain("it is not known to be in the right group")
 
         self.clock.sample(replies[CLOCK_REPLY], sent, received)
+        leader = self._leader_in(replies[MEMBERS_REPLY])
+        self.leader.learn(leader, member, replies[LEVEL_REPLY], received)
         # A handshake does not put off the refresh, which also checks a given address. A client that
         # keeps opening connections for waiting calls would otherwise never do that.
         self._refresh_at = min(self._refresh_at, received + REFRESH_SECONDS)
@@ -370,6 +389,22 @@ class ClusterState:
         # Keep the given addresses: the announced ones may only work inside the cluster's network.
         self.members = list(dict.fromkeys([*self.given, *found]))
 
+    def _leader_in(self, reply: Any) -> Address | None:
+        """The leader's address, from the members that a handshake has just taught us."""
+        if self.number is not None:
+            return next(iter(self.map.members[self.number]), None)
+        if isinstance(reply, ReplyError):
+            return None
+
+        # We prefer the name that the program has given. It may be the only one that works, as with
+        # a container's published port, or the name in a certificate.
+        host, port, leader_id, *_ = reply[0][2]
+        for address, sighting in list(self.binding.cluster.sightings.items()):
+            if node_id(sighting.node.nid) == leader_id and address in self.given:
+                return address
+        announced = Address(host, port)
+        return announced if announced in self.members else None
+
     def _warn_of_one_member(self) -> None:
         if len(self.given) == 1 and not self._has_warned:
             self._has_warned = True
@@ -382,6 +417,11 @@ class ClusterState:
     @staticmethod
     def _ports(members: Iterable[Address]) -> set[int]:
         return {member.port for member in members}
+
+    def leave_leader(self, member: Address, now: float) -> None:
+        """After a failure on `member`, stop using it as the leader, and soon ask who leads."""
+        if self.leader.give_up(member, now) and member != self.current:
+            self._refresh_at = now
 
     def leave(self, member: Address) -> None:
         """Move on to the next member after a failure on this one.
@@ -454,12 +494,12 @@ class ClusterState:
         return found
 
 
-# Connections with the same key are interchangeable: (their group, whether they are for calls).
-type PoolKey = tuple[ClusterState, bool]
+# Connections with the same key are interchangeable.
+type PoolKey = tuple[ClusterState, Lane]
 
 
 class ClusterOperation(Operation):
-    """One command of a client. Each attempt sets `member` to the one that it goes to.
+    """One command of a client. Each attempt sets `member` and `lane` to the way that it takes.
 
     The base class has the session of a write (`_session`, None before the first attempt is
     encoded). `_may_have_happened` says whether an attempt may have had an effect, and `_refusal`
@@ -477,6 +517,7 @@ class ClusterOperation(Operation):
         "_sent_to",
         "_unconfirmed_moved",
         "is_slow",
+        "lane",
         "member",
         "slot",
     )
@@ -492,6 +533,7 @@ class ClusterOperation(Operation):
         sessions = cluster.sessions if kind.method is None else cluster.typed_sessions
         Operation.__init__(self, sessions, cluster.clock, words, kind, now, seconds)
         self.member = cluster.current
+        self.lane: Lane = COMMANDS
         self.slot: int | None = None
         self.is_slow = False  # if set, wait for the whole timeout, and not just for `silence`
         self._cluster = self._group = cluster
@@ -503,7 +545,7 @@ class ClusterOperation(Operation):
         self._sent_to: object = None  # the `KnownCluster` of the earlier attempts
 
     def route(self) -> ClusterState:
-        """Choose the group for the next attempt. Raises RaftException."""
+        """Set `member` and `lane` for the next attempt. Returns its group. Raises RaftException."""
         # We took a MOVED for a sign of groups, but a handshake has since shown that there are none.
         # So it was a script's own error, which belongs to the caller.
         if self._unconfirmed_moved is not None and not self._cluster.map.is_sharded:
@@ -518,7 +560,25 @@ class ClusterOperation(Operation):
             self.clock = self._group.clock
             if self._session is not None and self._group is not before:
                 self._session.until_ms = 0  # convert the deadline again, for this group's clock
-        return self._group
+
+        group = self._group
+        kind = self.kind
+        self.member = group.current
+        if kind.method is not None:
+            # A blocking call mostly waits, which it can do on any node.
+            leader = group.leader.address if kind.is_write and not kind.waits else None
+            if leader is None or leader == self.member or group.map.stays_home:
+                self.lane = CALLS
+            else:
+                self.lane = LEADER
+                self.member = leader
+        return group
+
+    def connect_seconds(self, now: float) -> float:
+        """How long the attempt may wait for a connection."""
+        if self.lane == LEADER:
+            return min(LEADER_WAIT_SECONDS, LEADER_WAIT_FRACTION * self.left(now))
+        return self.left(now)
 
     def enter(self, cluster: object) -> None:
         """Record that the next attempt goes to `cluster`, the `KnownCluster` of its connection.
@@ -599,6 +659,8 @@ class ClusterOperation(Operation):
         # would otherwise be given up and started again on every member.
         if is_lost and isinstance(error, TimeoutError):
             self.is_slow = self.kind.is_read and not self.kind.waits
+        if error is not self._redirection and self._is_transient(error):
+            self._group.leave_leader(self.member, now)
         return Operation.failed(self, error, now, is_lost, has_no_node)
 
     def pause_after(self, error: BaseException, now: float, is_lost: bool = False) -> float:

@@ -58,13 +58,9 @@ class ServerConnection:
         """Stop decoding replies as text, because they will hold the msgpack of packed calls."""
         self._parser = ReplyParser(text=False)
 
-    def has_no_input(self) -> bool:
-        """Whether there is nothing to read.
-
-        An idle connection expects no reply. If it is readable, the node has closed it or is about
-        to, so it must not be reused.
-        """
-        return not self._poll.poll(0)
+    def has_input(self, seconds: float) -> bool:
+        """Whether the socket becomes readable within `seconds`, or is closed."""
+        return bool(self._poll.poll(1000 * seconds))
 
     def set_timeout(self, seconds: float) -> None:
         """Set the timeout for sending and receiving."""

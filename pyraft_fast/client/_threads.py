@@ -28,9 +28,12 @@ from pyraft_fast._config.address import Address
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
 from pyraft_fast.client._groups import GroupMap
+from pyraft_fast.client._leader import LEADER_WAIT_SECONDS
 from pyraft_fast.client._rules import (
+    COMMANDS,
     CONNECT_SECONDS,
     GROUPS,
+    LEADER,
     ClusterOperation,
     ClusterState,
     PoolKey,
@@ -81,8 +84,9 @@ class Client(BaseClient):
     asks to, and starts over on another node if its own dies. A job that it takes just as the caller
     goes away is lost; `ready.Queue` delivers such a job again.
 
-    The client begins with its first address. To upload large values over a long distance, list the
-    leader first.
+    The client begins with its first address. Machines' writes go straight to the leader if the
+    client can reach it, unless `reads` is "max-age" or "local". To upload large values with other
+    commands over a long distance, list the leader first.
 
     It skips nodes of other clusters, such as one that has lost its files and started afresh. It
     follows a restored cluster once the old one has stopped and most of its addresses lead to the
@@ -169,7 +173,7 @@ class Client(BaseClient):
 
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.end_session_commands():
-                connection = self._get_connection((group, False), CONNECT_SECONDS)
+                connection = self._get_connection((group, COMMANDS), CONNECT_SECONDS)
                 try:
                     connection.set_timeout(CONNECT_SECONDS)
                     connection.send(farewell)
@@ -221,10 +225,11 @@ class Client(BaseClient):
         except RaftException as error:
             return error, False
 
-        key = group, operation.kind.method is not None
-        operation.member = self._only or group.current
+        key = group, operation.lane
+        if self._only is not None:
+            operation.member = self._only
         try:
-            connection = self._get_connection(key, operation.left(time.monotonic()))
+            connection = self._get_connection(key, operation.connect_seconds(time.monotonic()))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
             return error, False
@@ -239,6 +244,8 @@ class Client(BaseClient):
                 left_seconds if operation.is_slow else min(self.silence, left_seconds)
             )
             connection.send(operation.frame(now))
+            if operation.lane == LEADER:
+                self._await_leader(group, connection, now + min(self.silence, left_seconds))
             reply = self._receive(group, connection, operation)
         except OSError as error:
             self._drop(connection)
@@ -261,6 +268,26 @@ class Client(BaseClient):
                 seconds = min(REFRESH_WAIT_SECONDS, operation.left(time.monotonic()))
                 self._check_member(group, address, seconds)
         return operation.read(reply), False
+
+    def _await_leader(
+        self, group: ClusterState, connection: ServerConnection, until: float
+    ) -> None:
+        """Wait for the leader's reply. Raises TimeoutError at `until`, or once it is replaced.
+
+        A hung leader is replaced long before `silence` is over, whereas a slow write must be left
+        to finish. The current member knows which it is.
+        """
+        while True:
+            left = until - time.monotonic()
+            if connection.has_input(min(LEADER_WAIT_SECONDS, max(left, 0.0))):
+                return
+            now = time.monotonic()
+            if now >= until:
+                raise TimeoutError("timed out")
+            if now - group.leader.heard_at >= LEADER_WAIT_SECONDS:  # or another thread has asked
+                self._check_member(group, group.current, min(LEADER_WAIT_SECONDS, until - now))
+            if group.leader.address != connection.member and not connection.has_input(0):
+                raise TimeoutError("it is silent, and no longer known as the leader")
 
     def _receive(
         self, group: ClusterState, connection: ServerConnection, operation: ClusterOperation
@@ -285,29 +312,34 @@ class Client(BaseClient):
     # Connections
 
     def _get_connection(self, key: PoolKey, seconds: float) -> ServerConnection:
-        """Borrow a connection to the current member. Stale ones in the pool are closed."""
-        group = key[0]
-        member = self._only or group.current
-        with contextlib.suppress(IndexError):  # the pool is empty
-            while True:
-                connection = self._idle[key].pop()
-                if (
-                    connection.member == member
-                    and group.may_reuse(connection.cluster)
-                    and connection.has_no_input()
-                ):
-                    return connection
-                self._drop(connection)
+        """Borrow a connection to the lane's member. Stale ones in the pool are closed."""
+        group, lane = key
+        member = self._only or group.member_for(lane)
+        idle = self._idle[key]
+        while idle:
+            try:
+                connection = idle.pop()
+            except IndexError:  # another thread was faster
+                break
+            # An idle connection expects no reply. If it is readable, the node has closed it or is
+            # about to.
+            if (
+                connection.member == member
+                and group.may_reuse(connection.cluster)
+                and not connection.has_input(0)
+            ):
+                return connection
+            self._drop(connection)
         return self._connect(key, member, seconds)
 
     def _connect(self, key: PoolKey, member: Address, seconds: float) -> ServerConnection:
         """Open a connection and do the handshake. Raises OSError or RaftException."""
-        group, is_for_calls = key
+        group, lane = key
         connection = ServerConnection(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
         self._connections.add(connection)
         try:
             connection.set_timeout(min(self.silence, seconds))
-            handshake, count = group.handshake(is_for_calls)
+            handshake, count = group.handshake(lane)
             sent = time.monotonic()
             connection.send(handshake)
             replies = connection.receive(count)
@@ -318,7 +350,7 @@ class Client(BaseClient):
                 group, member, replies
             )
             group.finish_handshake(member, replies, sent, received)
-            if is_for_calls:
+            if lane != COMMANDS:
                 connection.expect_packed()
         except BaseException:
             self._drop(connection)
@@ -328,7 +360,7 @@ class Client(BaseClient):
     def _check_member(self, group: ClusterState, member: Address, seconds: float) -> bool:
         """Return whether a node serves, by a handshake that also refreshes the list of members."""
         try:
-            self._drop(self._connect((group, False), member, seconds))
+            self._drop(self._connect((group, COMMANDS), member, seconds))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
             return False

@@ -6,9 +6,9 @@ accepts every command, so clients are free to ignore this.
 With several groups, `_server.groups.commands` replaces the handlers of this module.
 """
 
-import hashlib
 from typing import Any, Final
 
+from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.admin.host import AdminHost
@@ -20,7 +20,6 @@ from pyraft_fast._store.words import (
     cited,
     integer,
     option,
-    raw,
 )
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
@@ -28,11 +27,6 @@ from pyraft_fast.protocol.replies import Map, Status, Verbatim
 COMMANDS: Final = Commands("cluster")
 
 _PEER_PORT_STEP: Final = 1
-
-
-def node_id(nid: str) -> str:
-    """The 40 hex digits by which CLUSTER names a node."""
-    return hashlib.sha1(raw(str(nid)), usedforsecurity=False).hexdigest()
 
 
 def refuse_probe(library: str, user: User, words: Words) -> CommandError | None:

@@ -10,8 +10,8 @@ clients ask, and some would keep trying a dead master forever.
 
 from typing import Any, Final
 
+from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._base.limits import DOWN_MS
-from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import NodeInfo, is_down, split_addr
 from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, has_sentinel_clients

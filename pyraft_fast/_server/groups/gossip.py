@@ -4,9 +4,8 @@ import asyncio
 from functools import lru_cache
 from typing import Final
 
-from pyraft_fast._base.cluster_ids import replaced_clusters
+from pyraft_fast._base.cluster_ids import node_id, replaced_clusters
 from pyraft_fast._base.limits import MEMBERS_MAX
-from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down
 from pyraft_fast._server.groups.links import Links, Unlisted
 from pyraft_fast._server.groups.local_node import LocalNode

@@ -18,8 +18,8 @@ changed the state.
 
 from typing import Final
 
+from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._base.limits import MOVES_MAX
-from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._native._routing import keys_in
 from pyraft_fast._server.groups.chunks import Chunk, delete_names, put_chunk
 from pyraft_fast._server.groups.edits import take_parts

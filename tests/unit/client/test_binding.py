@@ -227,9 +227,9 @@ def test_a_client_leaves_a_running_cluster_only_if_its_address_was_repointed(
 ) -> None:
     name, _, other = ADDRESSES
     state = ClusterState(str(name))
-    slots = [[0, 16383, ["127.0.0.1", 5020], ["127.0.0.1", other.port]]]
+    slots = [[0, 16383, ["127.0.0.1", 5020, "a"], ["127.0.0.1", other.port, "b"]]]
     hello = {"cluster": "01", "group": "01", "node": "2", "members": 2, "serving": 1}
-    replies = [{}, "OK", 1000, "OK", slots, "OK", "OK", hello]
+    replies = [{}, "OK", 1000, "OK", slots, "OK", "OK", "lease", hello]
     assert state.recognize(name, replies)
     state.finish_handshake(name, replies, 0, 0)
 
@@ -245,11 +245,13 @@ def test_a_client_leaves_a_running_cluster_only_if_its_address_was_repointed(
 def test_a_client_that_keeps_opening_connections_still_checks_its_given_address() -> None:
     name, learned, _ = ADDRESSES
     state = ClusterState(str(name))
-    slots = [[0, 16383, ["127.0.0.1", learned.port]]]
+    slots = [[0, 16383, ["127.0.0.1", learned.port, "id"]]]
     hello = {"cluster": "01", "group": "01", "node": "2", "members": 2, "serving": 1}
     checked = set()
     for now in range(120):
-        state.finish_handshake(learned, [{}, "OK", 1000, "OK", slots, "OK", "OK", hello], now, now)
+        state.finish_handshake(
+            learned, [{}, "OK", 1000, "OK", slots, "OK", "OK", "lease", hello], now, now
+        )
         checked.update(state.claim_refresh(learned, now))
     assert name in checked
 

@@ -31,7 +31,7 @@ def greeted(now: float = 100.0, clock_ms: int = 7_000_000, **options: Any) -> Cl
     """A client that was given one address, and has learned of all three members."""
     cluster = ClusterState(str(ONE), **options)
     cluster.finish_handshake(
-        cluster.current, [{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK", {}], now, now
+        cluster.current, [{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK", "lease", {}], now, now
     )
     return cluster
 
@@ -154,7 +154,7 @@ def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> No
     cluster = ClusterState([str(ONE), str(TWO)])
     cluster.finish_handshake(
         cluster.current,
-        [{}, "OK", 7, "OK", ReplyError("NOPERM this user has no"), "OK", "OK", {}],
+        [{}, "OK", 7, "OK", ReplyError("NOPERM this user has no"), "OK", "OK", "lease", {}],
         0.0,
         0.0,
     )
@@ -165,7 +165,10 @@ def test_such_a_user_with_one_address_is_warned_once(caplog: pytest.LogCaptureFi
     cluster = ClusterState(str(ONE))
     for _ in range(2):
         cluster.finish_handshake(
-            cluster.current, [{}, "OK", 7, "OK", ReplyError("NOPERM no"), "OK", "OK", {}], 0.0, 0.0
+            cluster.current,
+            [{}, "OK", 7, "OK", ReplyError("NOPERM no"), "OK", "OK", "lease", {}],
+            0.0,
+            0.0,
         )
     assert caplog.text.count("+cluster|slots") == 1
 
@@ -180,15 +183,18 @@ def test_the_most_precise_clock_sample_counts_until_another_contradicts_it() -> 
     ]
     for clock_ms, sent, received, wanted_ms in looks:
         cluster.finish_handshake(
-            cluster.current, [{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK", {}], sent, received
+            cluster.current,
+            [{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK", "lease", {}],
+            sent,
+            received,
         )
         assert cluster.clock.time_ms(sent) == wanted_ms + 1
     cluster.finish_handshake(
-        cluster.current, [{}, "OK", 93_500, "OK", SLOTS, "OK", "OK", {}], 13.0, 14.0
+        cluster.current, [{}, "OK", 93_500, "OK", SLOTS, "OK", "OK", "lease", {}], 13.0, 14.0
     )
     assert cluster.clock.time_ms(13.0) == 93_501, "it took less time"
     cluster.finish_handshake(
-        cluster.current, [{}, "OK", 96_000, "OK", SLOTS, "OK", "OK", {}], 15.0, 17.0
+        cluster.current, [{}, "OK", 96_000, "OK", SLOTS, "OK", "OK", "lease", {}], 15.0, 17.0
     )
     assert cluster.clock.time_ms(15.0) == 95_501, "what is known fits, and is better"
 
@@ -212,7 +218,7 @@ def test_a_write_that_is_too_late_only_by_a_wrong_clock_gets_a_new_deadline() ->
     assert took(operation, ReplyError("TOOLATE by an hour"), ONE, 101.0) == 0
     assert not cluster.may_reuse(cluster.current), "a new connection samples the clock"
     cluster.finish_handshake(
-        cluster.current, [{}, "OK", 10_601_000, "OK", SLOTS, "OK", "OK", {}], 101.0, 101.0
+        cluster.current, [{}, "OK", 10_601_000, "OK", SLOTS, "OK", "OK", "lease", {}], 101.0, 101.0
     )
     again = words(operation.frame(101.0))
     assert again[:3] == first[:3] and int(again[3]) - int(first[3]) == 3_600_000

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.admin.cluster import node_id
+from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map
 from tests.unit.commands.fake_node import FakeNode, shown

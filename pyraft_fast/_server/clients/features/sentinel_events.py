@@ -17,7 +17,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pyraft_fast._commands.admin.cluster import node_id
+from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._commands.admin.info import is_down, split_addr
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.link.members import MemberInfo
