@@ -133,7 +133,7 @@ class RaftNode(Sending):
         A call is sent as soon as you make it, in your OpenTelemetry trace. Several tasks can await
         it. If nobody does and it fails, the error is logged.
         """
-        return self.reading(None)[machine]
+        return (self._machine_calls.get(None) or self.reading(None))[machine]
 
     @property
     def sync(self) -> Waiting:

@@ -12,6 +12,7 @@ A call is under way as soon as it is made, even if nobody awaits it.
 """
 
 import inspect
+import operator
 import os
 import sys
 import threading
@@ -116,9 +117,7 @@ def _make_method(
         if kwargs or len(args) != count:
             words = method.words(args, kwargs)
         else:
-            words = [name]
-            for at in range(count):
-                words.append(encoders[at](args[at]))
+            words = [name, *map(operator.call, encoders, args)]
 
         # Pass on the OpenTelemetry context, if the program has imported that library. PROGRAM lets
         # a node in this process hand over the very objects that a read returns. The mark is not

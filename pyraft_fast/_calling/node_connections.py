@@ -44,6 +44,7 @@ from pyraft_fast._calling.process_frames import (
     OBJECTS,
     PLAIN,
     FrameReader,
+    command_message,
     frame_of,
 )
 from pyraft_fast._ipc.loop import soon
@@ -60,6 +61,9 @@ POOLED_MAX: Final = 64
 # How often a waiting thread checks whether another one has read its answer.
 POLL_SECONDS: Final = 0.05
 SWEEP_SECONDS: Final = 0.2
+
+# The arguments of `command_message`, without the number.
+type Message = tuple[int, list[Any], bytes, str | int | None]
 
 
 class NodeConnection:
@@ -108,22 +112,19 @@ class NodeConnection:
 
     # Sending
 
-    def send(self, call: PendingCall, message: list[Any], may_gather: bool) -> None:
-        """Number an attempt, put that number into `message`, and send it.
+    def send(self, call: PendingCall, message: Message, may_gather: bool) -> None:
+        """Number an attempt, and send it.
 
         Only the thread of `loop` may set `may_gather`. If other calls are in flight, the message
         may then wait until the loop's next iteration, to share a frame with later ones.
         """
-        message[1] = call.number = next(self._numbers)
-        try:
-            packed = pack_plain(message)
-        except (TypeError, ValueError, RecursionError) as error:
-            call.finish(CommandError(f"{call.operation.name} cannot be sent: {error}"))
-            return
+        kind, envelope, words, option = message
+        number = call.number = next(self._numbers)
+        packed = command_message(kind, number, envelope, words, option)
 
         may_wait = may_gather and bool(self.calls)
         call.transport = self
-        self.calls[call.number] = call
+        self.calls[number] = call
         self._messages.append(packed)
 
         # The node assumes that a new attempt has a waiting caller, so tell it if this one has none.
@@ -316,7 +317,7 @@ class NodeConnections:
         """Callers are told the cause, without the advice that follows the semicolon."""
         self.why_not_ready = message.partition(";")[0]
 
-    def send(self, call: PendingCall, message: list[Any], blocks: bool) -> None:
+    def send(self, call: PendingCall, message: Message, blocks: bool) -> None:
         """Make an attempt. With `blocks`, this thread is about to wait for the answer."""
         loop = loop_or_none()
         try:

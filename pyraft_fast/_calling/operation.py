@@ -31,6 +31,7 @@ Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a mono
 """
 
 import random
+import zlib
 from collections.abc import Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -94,6 +95,7 @@ class Operation:
     """One command and its attempts. `seconds` is its timeout, or None for a plain call."""
 
     __slots__ = (
+        "_command_hash",
         "_is_in_doubt",
         "_is_probe_due",
         "_is_probe_sent",
@@ -129,12 +131,21 @@ class Operation:
         self._seconds = TAKEOVER_SECONDS_MAX if seconds is None else seconds
         self._sessions = sessions
         self._session: ClientSession | None = None
+        self._command_hash = 0
         self._made_at = now
         self._sent_at = now
         self._is_in_doubt = False  # an attempt may have taken effect
         self._is_probe_due = False  # attempts are probes until one gets a definite reply
         self._is_probe_sent = False  # the attempt in flight is a probe
         self._last_error: BaseException | None = None
+
+    def hash_as(self, packed: bytes, name: bytes = b"") -> None:
+        """Take a write's hash from its encoded words, before the first attempt.
+
+        The node would otherwise have to encode them again. It only compares the hashes of a write's
+        attempts with each other, so any encoding will do. Pass the `name` if `packed` lacks it.
+        """
+        self._command_hash = zlib.crc32(packed, zlib.crc32(name)) or 1
 
     def envelope(self, now: float) -> list[Any]:
         """The words that go before the command in an attempt that is sent now.
@@ -151,7 +162,7 @@ class Operation:
             session = self._session = self._sessions.take()
         if self._is_probe_due:
             self._is_probe_sent = True
-            return make_envelope(session.name, session.number, PROBE_MS)
+            return make_envelope(session.name, session.number, PROBE_MS, self._command_hash)
 
         # The deadline is fixed by our clock, and then converted to the cluster's. These steps are
         # separate because `_is_too_late_by_mistake` may ask for a new conversion alone.
@@ -162,7 +173,7 @@ class Operation:
                 session.until = now + WRITE_TIMEOUT_FRACTION * (self.deadline - now)
         if self.kind.waits or not session.until_ms:
             session.until_ms = self.clock.time_ms(session.until)
-        return make_envelope(session.name, session.number, session.until_ms)
+        return make_envelope(session.name, session.number, session.until_ms, self._command_hash)
 
     def left(self, now: float) -> float:
         """Seconds until the timeout. It is never 0, which would make a socket non-blocking."""

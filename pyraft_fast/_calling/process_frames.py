@@ -22,30 +22,40 @@ From the node, in any order:
 """
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import REMOTE, MachineCall, machine_call, trace_of
 from pyraft_fast._native._entry import packb
 from pyraft_fast._store.words import Words
 from pyraft_fast.protocol._answers import PackedAnswer
-from pyraft_fast.protocol._plain import Traced, unpack_plain, unpack_words
+from pyraft_fast.protocol._plain import Traced, pack_plain, unpack_plain, unpack_words
 from pyraft_fast.protocol._tracing import checked_trace
 
 CALL, REQUEST, INTEREST, PLAIN, OBJECTS, RESP, ERROR, LEAVING = range(8)
 LENGTH: Final = struct.Struct("!Q")
+LENGTH_BYTES: Final = LENGTH.size
 HEAD: Final = struct.Struct("!QBI")  # the length, and the head of a msgpack array
 ARRAY: Final = 0xDD  # msgpack's tag for an array with a 32-bit length
+COMMAND_HEADS: Final = {kind: bytes([0x95, kind]) for kind in (CALL, REQUEST)}  # arrays of five
 ANSWER_HEAD: Final = bytes([0x93, PLAIN])  # a msgpack array of three, and its first element
 
 
-def write_call(call: Words) -> list[Any]:
-    """Return the WORDS of a CALL. Its OpenTelemetry context, if any, is attached to the name."""
+def write_call(call: Words) -> bytes:
+    """Encode the WORDS of a CALL. Its OpenTelemetry context, if any, is attached to the name.
+
+    Raises TypeError, ValueError or RecursionError for a value that cannot be sent.
+    """
     words = list(call)
     traceparent = trace_of(call)
     if traceparent is not None:
         words[0] = Traced(words[0], traceparent)
-    return words
+    return pack_plain(words)
+
+
+def command_message(kind: int, number: int, envelope: Words, words: bytes, option: object) -> bytes:
+    """A CALL or a REQUEST. Its WORDS or PACKED are msgpack already."""
+    return b"".join((COMMAND_HEADS[kind], packb(number), packb(envelope), words, packb(option)))
 
 
 def read_call(words: list[Any]) -> MachineCall:
@@ -60,12 +70,12 @@ def read_call(words: list[Any]) -> MachineCall:
     return machine_call(words, REMOTE, None)
 
 
-def unpack_requests(frame: bytearray) -> Any:
+def unpack_requests(frame: bytes) -> Any:
     """Decode a worker's frame, but leave lists and dicts among a call's arguments packed.
 
     The Raft log takes their bytes as they are. They lie at depth 3: frame, message, WORDS.
     """
-    return unpack_words(bytes(frame), 3)
+    return unpack_words(frame, 3)
 
 
 def answer_message(number: int, answer: PackedAnswer) -> bytes:
@@ -78,24 +88,25 @@ def frame_of(messages: list[bytes]) -> bytes:
     body = b"".join(messages)
 
     # The length counts everything after itself, including the 5 bytes of the array's head.
-    return HEAD.pack(len(body) + HEAD.size - LENGTH.size, ARRAY, len(messages)) + body
+    return HEAD.pack(len(body) + HEAD.size - LENGTH_BYTES, ARRAY, len(messages)) + body
 
 
-def take_frames(pending: bytearray) -> Iterator[bytearray]:
-    """Remove the complete frames from the front of a buffer, and yield each without its length."""
-    while len(pending) >= LENGTH.size:
-        end = LENGTH.size + LENGTH.unpack_from(pending)[0]
+def take_frames(pending: bytearray) -> list[bytes]:
+    """Remove the complete frames from the front of a buffer, and return each without its length."""
+    bodies = []
+    while len(pending) >= LENGTH_BYTES:
+        end = LENGTH_BYTES + LENGTH.unpack_from(pending)[0]
         if len(pending) < end:
-            return
-        body = pending[LENGTH.size : end]
+            break
+        bodies.append(pending[LENGTH_BYTES:end].take_bytes())
         del pending[:end]
-        yield body
+    return bodies
 
 
 class FrameReader:
     """Turns the bytes of a connection into messages."""
 
-    def __init__(self, unpack: Callable[[bytearray], list[Any]] = unpack_plain) -> None:
+    def __init__(self, unpack: Callable[[bytes], list[Any]] = unpack_plain) -> None:
         self._unpack = unpack
         self._pending = bytearray()
 

@@ -27,7 +27,7 @@ from pyraft_fast._calling.answers import decode_answer
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._calling.methods import Ask, MachineCalls, OrderedSender, Waiting
-from pyraft_fast._calling.node_connections import NodeConnections
+from pyraft_fast._calling.node_connections import Message, NodeConnections
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._calling.process_frames import CALL, REQUEST, write_call
@@ -38,11 +38,12 @@ from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.table import Table
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
+from pyraft_fast.errors import CommandError, ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._values.answer import Answer
 from pyraft_fast.protocol import _objects as objects
+from pyraft_fast.protocol._plain import pack_plain
 from pyraft_fast.read_level import ReadLevel, parse_level
 
 SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used
@@ -181,14 +182,14 @@ class RetryingCalls(MachineCalls):
 class ProgramCall(PendingCall):
     """A program's call that may be retried.
 
-    A call to a machine may have a read `level`. Any other command has its words in `packed`, so
-    that all attempts send the same, even if the caller changes an argument meanwhile.
+    `packed` has its words, which are encoded once for all attempts: as for a CALL if it is a call
+    to a machine, and otherwise as for a REQUEST. Only a call to a machine may have a read `level`.
     """
 
     __slots__ = ("level", "packed")
 
     level: ReadLevel | None
-    packed: bytes | None
+    packed: bytes
 
     def failed(
         self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
@@ -235,9 +236,10 @@ class ProgramSender(Sender):
         # the command has another meaning then refuses it.
         words[0] = machines.pinned_names[name]
 
-        if timeout is None and (calls.remote is None or calls.elsewhere() is None):
+        remote = None if calls.remote is None else calls.elsewhere()
+        if timeout is None and remote is None:
             if method.is_write:
-                return calls.submit(words)
+                return calls.submit_here(words, 0)
             return calls.submit_read(words, level, method.waits)
 
         # The engine refuses a write that the handler of a read or a write sends. A write's handler
@@ -253,7 +255,14 @@ class ProgramSender(Sender):
             kind = self._kinds[method.name] = kind_of(release.shape.kind, method)
         call = self._new_call(words, kind, timeout, 0)
         call.level = level
-        return self._start(call, blocks)
+        try:
+            call.packed = write_call(words)
+        except (TypeError, ValueError, RecursionError) as error:
+            call.set(CommandError(f"{call.operation.name} cannot be sent: {error}"))
+            return call
+        if method.is_write:
+            call.operation.hash_as(call.packed)
+        return self._start(call, blocks, remote)
 
     def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
         """Send a handler's or a built-in command, and retry it for `timeout` seconds."""
@@ -279,7 +288,7 @@ class ProgramSender(Sender):
         except RaftException as error:
             call.set(error)
             return call
-        return self._start(call, blocks)
+        return self._start(call, blocks, self.node.engine.calls.elsewhere())
 
     def _with_real_name(self, words: list[Any], target: int) -> list[Any]:
         """Turn a spelling such as `RAFT TIMER` into the real name, which shows if it is a write.
@@ -324,21 +333,20 @@ class ProgramSender(Sender):
         operation = Operation(self.sessions, self.cluster_clock, words, kind, now, timeout)
         call = ProgramCall(self, operation, target)
         call.level = None
-        call.packed = None
         return call
 
-    def _start(self, call: ProgramCall, blocks: bool) -> Future:
+    def _start(self, call: ProgramCall, blocks: bool, remote: RemoteOwner | None) -> Future:
         if len(self.calls) >= CALLS_MAX:
             call.set(too_many_calls())
         elif self.admit(call):
-            self._attempt(call, blocks)
+            self._attempt(call, blocks, remote)
         return call
 
     # Attempts
 
     def send(self, call: PendingCall) -> None:
         """Make an attempt for a call that was queued or is being retried."""
-        self._attempt(call, False)  # type: ignore[arg-type]
+        self._attempt(call, False, self.node.engine.calls.elsewhere())  # type: ignore[arg-type]
 
     def send_later(self, call: PendingCall, seconds: float) -> None:
         """Schedule an attempt. Once the node is stopping, a call that has failed ends instead."""
@@ -349,12 +357,10 @@ class ProgramSender(Sender):
         else:
             Sender.send_later(self, call, seconds)
 
-    def _attempt(self, call: ProgramCall, blocks: bool) -> None:
-        """Send a call once, to this process's engine or to the process with the node."""
+    def _attempt(self, call: ProgramCall, blocks: bool, remote: RemoteOwner | None) -> None:
+        """Send a call once, to the `remote` process with the node, or else to our own engine."""
         operation = call.operation
-        calls = self.node.engine.calls
         now = self.clock.time()
-        remote = calls.elsewhere()
 
         if remote is not None and remote.connections.why_not_ready is not None:
             call.failed(remote.connections.no_node(), has_no_node=True)
@@ -370,13 +376,12 @@ class ProgramSender(Sender):
             return
         elif remote is None:
             self._send_here(call, operation.envelope(now))
-        elif call.packed is None:
-            # In both kinds of message, the connection replaces the 0 with the attempt's number.
+        elif operation.kind.method is not None:
             level = None if call.level is None else str(call.level)
-            message = [CALL, 0, operation.envelope(now), write_call(call.cmd), level]
+            message: Message = CALL, operation.envelope(now), call.packed, level
             remote.connections.send(call, message, blocks)
         else:
-            message = [REQUEST, 0, operation.envelope(now), call.packed, call.worker_offset]
+            message = REQUEST, operation.envelope(now), pack_plain(call.packed), call.worker_offset
             remote.connections.send(call, message, blocks)
 
     def _sample_clock(self, call: ProgramCall) -> None:
@@ -398,7 +403,7 @@ class ProgramSender(Sender):
     def _send_here(self, call: ProgramCall, envelope: list[Any]) -> None:
         calls = self.node.engine.calls
         kind = call.operation.kind
-        words = call.cmd if call.packed is None else objects.unpack(call.packed)
+        words = objects.unpack(call.packed) if kind.method is None else call.cmd
         if kind.method is not None and kind.is_read:
             attempt = calls.submit_read(words, call.level, kind.waits)
         else:

@@ -59,9 +59,9 @@ def session_name(token: str, keeps_types: bool) -> str:
     return _KEEPS_TYPES + token if keeps_types else token
 
 
-def make_envelope(session: str, number: int, until_ms: int) -> list[Any]:
-    """The words that go before a write."""
-    return ["RAFT.ONCE", session, number, until_ms]
+def make_envelope(session: str, number: int, until_ms: int, command_hash: int = 0) -> list[Any]:
+    """The words that go before a write. Without a `command_hash`, the node computes one."""
+    return ["RAFT.ONCE", session, f"{number}:{command_hash}" if command_hash else number, until_ms]
 
 
 def wrap(envelope: Words, command: Words) -> list[Any]:

@@ -29,7 +29,8 @@ class Sending(NodeContextManager):
     """The private methods between a node's public calls and its engine."""
 
     def _find(self, machine: type[Machine]) -> Machine:
-        self._check_group(machine)
+        if self.command_gate.router is not None or self.settings.group_number:
+            self._check_group(machine)
         return self.machines.find(machine)
 
     def _ask(

@@ -513,6 +513,7 @@ class ClusterOperation(Operation):
     __slots__ = (
         "_cluster",
         "_group",
+        "_packed",
         "_redirection",
         "_sent_to",
         "_unconfirmed_moved",
@@ -537,6 +538,7 @@ class ClusterOperation(Operation):
         self.slot: int | None = None
         self.is_slow = False  # if set, wait for the whole timeout, and not just for `silence`
         self._cluster = self._group = cluster
+        self._packed: list[Any] | None = None  # a call to a machine, once it is encoded
 
         # A MOVED that came before we knew of any groups. It makes `map.moved` assume sharding, but
         # a Lua script can return the same error. The next handshake shows which it was.
@@ -598,7 +600,11 @@ class ClusterOperation(Operation):
 
     def frame(self, now: float) -> bytes:
         """Encode an attempt. A write gets its session, number and deadline. Raises CommandError."""
-        words = self.words if self.kind.method is None else packed(self.words)
+        words = self.words if self.kind.method is None else self._packed
+        if words is None:
+            words = self._packed = packed(self.words)
+            if self.kind.is_write:
+                self.hash_as(words[1], words[0].encode())
         return encode_checked([*self.envelope(now), *words])
 
     def read(self, reply: Any) -> Any:

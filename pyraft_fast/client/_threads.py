@@ -45,7 +45,7 @@ lazy from pyraft_fast._calling.snapshots import read_copy, spooled
 lazy from pyraft_fast._output.progress import ProgressLine
 lazy from pyraft_fast.client._backups import fetch
 lazy from pyraft_fast.client._typed import call_sender
-lazy from pyraft_fast.future import Future
+lazy from pyraft_fast.future import CompletedFuture, Future
 lazy from pyraft_fast.machines._classes.machine import Machine
 
 REFRESH_WAIT_SECONDS: Final = 0.5  # short, because refreshing the members delays an answer
@@ -126,9 +126,7 @@ class Client(BaseClient):
         """Build a machine's proxy. It expects futures, so we give it ones that are already done."""
 
         def send(words: list[Any], kind: CommandKind) -> Future:
-            answer = Future(words)
-            answer.set(self._run(words, kind, None))
-            return answer
+            return CompletedFuture(words, self._run(words, kind, None), False)
 
         # A node's proxy gets a function that raises for an unknown machine. A client cannot know
         # which machines exist, so it passes one that accepts every class.

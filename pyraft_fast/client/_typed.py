@@ -44,10 +44,9 @@ def packed(words: Sequence[Any]) -> list[Any]:
 
     Raises CommandError if an argument cannot be encoded.
     """
-    name = words[0]
-    traceparent = trace_of(words)
-    trace = [] if traceparent is None else [traceparent]
     try:
-        return [name, pack_plain(words[1:]), *trace]
+        call = [words[0], pack_plain(words[1:])]
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments of {words[0]} cannot be sent: {error}") from None
+    traceparent = trace_of(words)
+    return call if traceparent is None else [*call, traceparent]

@@ -24,9 +24,16 @@ class CommandFinder(Protocol):
     """The part of `DispatchTable` that this module needs."""
 
     waits: BlockedClients
+    for_calls: dict[str, BoundCommand]  # what `find_at` has found for target 0
 
     def find_at(self, target: int, name: object) -> BoundCommand | None:
         """Look up the command of a new call."""
+
+
+def find_call(dispatch_table: CommandFinder, target: int, name: object) -> BoundCommand | None:
+    """`find_at`, which is interpreted, and so is called only if its cache lacks the name."""
+    command = dispatch_table.for_calls.get(name) if not target and type(name) is str else None
+    return dispatch_table.find_at(target, name) if command is None else command
 
 
 def bind_once(
@@ -41,7 +48,7 @@ def bind_once(
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
         """Return the inner command, or None if unknown, and its words. Raises for a non-write."""
-        command = dispatch_table.find_at(target, inner_name(words))
+        command = find_call(dispatch_table, target, inner_name(words))
         # A stand-in with a `refusal` has no `write` flag. We let it pass, so that the gate answers
         # with that refusal, such as TRYAGAIN, and does not call it a non-write.
         if (
@@ -59,7 +66,7 @@ def bind_once(
 
     def inside(words: Words) -> BoundCommand:
         """The inner command, or a stand-in without any properties if it is unknown."""
-        return dispatch_table.find_at(target, inner_name(words)) or unknown
+        return find_call(dispatch_table, target, inner_name(words)) or unknown
 
     def may_wait(words: Words) -> bool:
         """Whether the inner command is a blocking one, and blocks with these arguments."""
@@ -104,7 +111,7 @@ def bind_once(
         hooks._replace(
             estimate_reply=estimate_reply,
             unwrap=unwrap,
-            find_inner=partial(dispatch_table.find_at, target),
+            find_inner=partial(find_call, dispatch_table, target),
             prepare=add_hash,
         )
     )

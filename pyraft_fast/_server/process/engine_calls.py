@@ -123,16 +123,17 @@ class EngineCalls:
 
         `may_wait` says that the read may block until the data change.
         """
-        service = self._thread.service
-        direct = None if service is None or self._thread.loop is None else service.direct
+        thread = self._thread
+        service = thread.service
+        direct = None if service is None or thread.loop is None else service.direct
         # A read does not overtake calls that the serving thread has yet to see.
-        if direct is not None and not self._calls and not self._thread.in_loop():
+        if direct is not None and not self._calls and not thread.in_loop():
             answer = direct.run(words, level)
             if answer is not None:
                 return answer
 
         if level is None:
-            return self.submit(words)
+            return self.submit_here(words, 0) if self.remote is None else self.submit(words)
         # Here, `direct` only shows that this process has started a service of its own.
         if direct is not None and not may_wait and self.elsewhere() is None:
             return self.submit_here(words, 0, level)
@@ -164,32 +165,34 @@ class EngineCalls:
             future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
             return future
 
+        thread = self._thread
+        service = thread.service
+        if service is None:
+            self._enqueue(call)  # which refuses it, unless the node is just starting
+            return future
+
         # A command that is sent from inside another cannot be queued: the loop would get to it only
         # after the outer one has returned.
-        service = self._thread.service
-        if service is not None and (self._thread.in_loop() or self._thread.in_direct_read()):
+        in_loop = thread.in_loop()
+        if in_loop or (service.direct.thread and thread.in_direct_read()):
             future.resolver_thread_id = threading.get_ident()
-            direct = None if self._thread.in_loop() else service.direct
+            direct = None if in_loop else service.direct
             # A signal handler may call us during a direct read. The data cannot advance until that
             # read ends, so they must be fresh enough already.
             if direct is not None and not direct.allows_inside(level):
                 future.set(TryAgain("this call interrupts a read, and cannot wait for newer data"))
                 return future
             # A callback on the loop is not inside a command, so it goes on like any other caller.
-            if service.handling or not self._thread.in_loop():
+            if service.handling or not in_loop:
                 self._submit_inside(service, call)
                 return future
 
-        if service is not None and level is not None:
+        if level is not None:
             call.read_mode = service.front.read_queue.mode_for(level)
-        is_delegated = (
-            service is not None
-            and self._thread.loop is not None
-            and service.front.proposer.is_delegated
-        )
+        is_delegated = service.front.proposer.is_delegated and thread.loop is not None
         # `send_direct` knows only the commands of target 0. And the queue must be empty, or this
         # write would overtake calls that the serving thread has yet to see.
-        if service and is_delegated and not (target or self._calls) and service.send_direct(call):
+        if is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
 
         self._enqueue(call)

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._calling import operation as rules
-from pyraft_fast._calling.operation import READ, CommandKind
+from pyraft_fast._calling.operation import READ, CommandKind, kind_of
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import Parser
 from pyraft_fast.client._rules import ClusterOperation, ClusterState
@@ -19,7 +19,9 @@ from pyraft_fast.errors import (
     TryAgain,
     Uncertain,
 )
+from pyraft_fast.machines._classes.shape import shape_of
 from tests.support.sources import PACKAGE, imports
+from tests.unit.machines.orders import Stock
 
 ONE, TWO, THREE = (Address("127.0.0.1", 5000 + 10 * at) for at in (1, 2, 3))
 WRITE = CommandKind(is_write=True)
@@ -242,3 +244,20 @@ def test_a_refused_retry_goes_on_while_no_answer_is_stored() -> None:
         took(operation, ReplyError(reply), ONE, 101.0)
     with pytest.raises(Uncertain, match=r"may have happened.*full"):
         took(operation, ReplyError("OOM full"), ONE, 110.0)
+
+
+def test_a_machines_write_carries_one_hash_of_its_name_and_arguments() -> None:
+    kind = kind_of(Stock, shape_of(Stock).methods["put"])
+
+    def number_of(*call: Any) -> str:
+        operation = ClusterOperation(greeted(), call, kind, 110.0, 20.0)
+        number = words(operation.frame(110.0))[2]
+        operation.pause_after(OSError(), 111.0, is_lost=True)
+        operation.pause_after(CommandError("may hide a success"), 111.0)
+        probe = words(operation.frame(111.0))
+        assert probe[2:4] == [number, "0"]
+        return number
+
+    assert number_of("stock.put@1", "pen").startswith("1:")
+    calls = ("stock.put@1", "pen"), ("stock.put@1", "ink"), ("stock.take@1", "pen")
+    assert len({number_of(*call) for call in calls}) == 3

@@ -33,6 +33,7 @@ from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.held_replies import OUTAGES
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.once import find_call
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN, Reader
@@ -168,7 +169,7 @@ class CallQueue:
             self._admit(call, command)
 
     def _command_of(self, call: Call) -> Any:
-        return self._dispatch_table.find_at(call.target, call.words[0]) if call.words else None
+        return find_call(self._dispatch_table, call.target, call.words[0]) if call.words else None
 
     def _admit(self, call: Call, command: BoundCommand | None) -> None:
         """Start or refuse a call, or add it to `held` if the gate tells it to wait."""
