@@ -296,7 +296,7 @@ class ClusterSender(Sender):
             seconds = call.operation.connect_seconds(time.monotonic())
             connection = await self._get_connection(key, seconds)
         except (OSError, RaftException) as error:
-            call.failed(error)
+            call.failed(call.operation.not_connected(error))
         else:
             self._send_on(connection, call)
 

@@ -582,6 +582,13 @@ class ClusterOperation(Operation):
             return min(LEADER_WAIT_SECONDS, LEADER_WAIT_FRACTION * self.left(now))
         return self.left(now)
 
+    def not_connected(self, error: Exception) -> Exception:
+        """Return the error for `failed`, if the attempt got no connection.
+
+        A leader's refusal is never final, since our own member has accepted this client.
+        """
+        return TryAgain(str(error)) if self.lane == LEADER else error
+
     def enter(self, cluster: object) -> None:
         """Record that the next attempt goes to `cluster`, the `KnownCluster` of its connection.
 

@@ -230,7 +230,7 @@ class Client(BaseClient):
             connection = self._get_connection(key, operation.connect_seconds(time.monotonic()))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
-            return error, False
+            return operation.not_connected(error), False
 
         operation.member = connection.member
         try:

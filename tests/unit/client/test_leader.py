@@ -9,7 +9,7 @@ from pyraft_fast._calling.operation import CommandKind, kind_of
 from pyraft_fast._config.address import Address
 from pyraft_fast.client._leader import AVOID_SECONDS, AVOID_SECONDS_MAX, LEADER_WAIT_SECONDS
 from pyraft_fast.client._rules import ClusterOperation, ClusterState
-from pyraft_fast.errors import ReplyError, TryAgain
+from pyraft_fast.errors import NoPerm, ReplyError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
 from tests.unit.machines.orders import SoldOut, Stock
 
@@ -94,6 +94,15 @@ def test_a_failed_write_goes_to_the_member_at_once_and_the_client_asks_who_leads
     assert operation.member == state.current == ONE
     assert state.claim_refresh(ONE, 1.0) == [ONE]
     assert routed(greet(state, THREE, now=1.0)).member == THREE
+
+
+def test_a_leader_that_refuses_the_handshake_is_done_without() -> None:
+    state = greet(ClusterState(str(ONE)))
+    operation = routed(state)
+    assert operation.pause_after(operation.not_connected(NoPerm("not here")), 1.0) == 0
+    operation.route()
+    with pytest.raises(NoPerm):
+        operation.pause_after(operation.not_connected(NoPerm("nor here")), 1.0)
 
 
 def test_an_error_of_the_program_does_not_count_against_the_leader() -> None:
