@@ -203,6 +203,13 @@ class MachineVersions:
         """Whether the entry that changes a machine's version is on its way."""
         return False
 
+    def basis(self, index: int) -> object:
+        """A value that stays equal only while `examine` would find the same. `index` is applied."""
+        return None
+
+    def start_indexes(self) -> None:
+        """Build the indexes that have stopped, as `examine` does."""
+
     def drive(self, leads: bool) -> None:
         """Start due migrations, or stop driving them. Never call it while an entry is applied."""
 

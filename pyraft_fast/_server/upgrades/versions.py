@@ -55,6 +55,7 @@ class Versions:
         self._state = state
         self._owner = owner
         self._is_stale = True  # a table changed since `refresh`
+        self._basis: object = None  # of the machines, when `tick` last checked them
         self.announcer = Announcer(host, loop, owner)
         self.negotiator = self.negotiator_class(host, loop, settings, system, self.announcer, owner)
         self.chooser = self.chooser_class(host, settings, system, self.announcer, owner)
@@ -132,10 +133,21 @@ class Versions:
 
     def tick(self) -> None:
         """Do the periodic work, about once a second."""
-        self._recheck_machines()
+        if self.announcer.mine.machines and not self._state.is_loading:
+            self._follow_machines()
         self.announcer.announce()
         self.negotiator.follow_up()
         self.negotiator.propose_database_count()
+
+    def _follow_machines(self) -> None:
+        """Check the machines again if the result could differ. Most seconds bring nothing new."""
+        with self._host.data_lock:  # a thread of the program may be reading them
+            basis = self.machines.basis(self._host.store.version), self.chooser.may_accept
+            if basis == self._basis:
+                self.machines.start_indexes()
+                return
+        self._basis = basis
+        self._recheck_machines()
 
     # New writes
 

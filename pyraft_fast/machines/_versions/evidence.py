@@ -77,8 +77,10 @@ class Evidence:
 
     def __init__(self) -> None:
         self._inspections: dict[tuple[int, str], Inspection] = {}
+        self.is_needed = False  # a verdict rests on the values, so any write may change it
 
     def clear(self) -> None:
+        self.is_needed = False
         while self._inspections:
             self._inspections.popitem()[1].close()
 
@@ -86,6 +88,7 @@ class Evidence:
         self, release: Release, field: str, check: Check, skipped: Container[str] = ()
     ) -> str:
         """Return why one of a field's values fails, or "". Each field has only one `check`."""
+        self.is_needed = True
         if field not in release.tables:
             stored = get_untracked(release.machine._fields.data, field)
             return "" if stored is None or field in skipped else check(field)

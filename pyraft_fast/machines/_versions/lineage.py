@@ -99,6 +99,8 @@ class Lineage:
         # The rules under which the catalog was last followed. A snapshot sets its level after its
         # data, so they may change while the entry does not.
         self._followed_rules: MachineRules | None = None
+        # The answers of `recording.is_recorded` for the present entry.
+        self.recorded: dict[tuple[Release, MachineRules], bool] = {}
         self.follow_catalog()
 
     # The state
@@ -127,6 +129,7 @@ class Lineage:
         """Set up the defaults and conversions that the catalog names, and end all others."""
         self._entry_bytes = self._catalog.get(self.name)
         self._followed_rules = self.transaction.current_rules()
+        self.recorded.clear()
         before = self._entry
         entry = self._entry = catalog.decode(self._entry_bytes)
         if (entry.recorded_class, entry.history) != (before.recorded_class, before.history):

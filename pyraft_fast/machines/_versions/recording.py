@@ -76,11 +76,15 @@ def record(lineage: Lineage, release: Release) -> dict[str, Any]:
 
 
 def is_recorded(lineage: Lineage, release: Release) -> bool:
-    """Whether the catalog describes this very class.
+    """Whether the catalog describes this very class. They are compared once for each entry."""
+    entry, key = lineage.entry, (release, release.rules)
+    if key not in lineage.recorded:
+        lineage.recorded[key] = _describes(entry, release)
+    return lineage.recorded[key]
 
-    This must ask for no more than `record` sets, or the leader would record the class for ever.
-    """
-    entry = lineage.entry
+
+def _describes(entry: catalog.CatalogEntry, release: Release) -> bool:
+    """This must ask for no more than `record` sets, or the leader would record a class for ever."""
     is_outdated_legacy = release.description is not release.current
     if entry.version != release.version or is_outdated_legacy or entry.schema != release.schema:
         return False

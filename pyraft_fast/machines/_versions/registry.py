@@ -21,6 +21,7 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.computed import Executor
 from pyraft_fast._store.kinds import Kinds
@@ -36,6 +37,7 @@ from pyraft_fast.machines._versions.lineage import INTERNAL_MACHINES, Lineage, O
 from pyraft_fast.machines._versions.local import local_entries
 from pyraft_fast.machines._versions.outlines import Outlines
 from pyraft_fast.machines._versions.plan import conflict_of, next_plan
+from pyraft_fast.machines._versions.recording import is_recorded
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.rename_verdicts import keeping_name
 from pyraft_fast.machines._versions.status import VersionStatus
@@ -112,6 +114,27 @@ class Registry(MachineVersions):
                 is_usable = not lineage.conflict or version != lineage.active
                 offers[name][version] = MachineOffer(release.code, is_usable, release.interface)
         return offers
+
+    def basis(self, index: int) -> object:
+        """Return what the findings of `examine` and `warnings` rest on, with entry `index` applied.
+
+        A class that the catalog describes fits whatever is stored. So once all classes are
+        recorded, only the level and the catalog count. Until then, any entry may fill a field that
+        a class cannot read.
+        """
+        entries = self._transaction.databases.enter(MACHINES).data
+        is_settled = all(map(_is_settled, self.lineages.values()))
+        return (
+            self._transaction.current_rules(),
+            [*self.lineages],
+            {name: get_untracked(entries, name) for name in dict.keys(entries)},
+            self.unclaimed(),
+            None if is_settled else index,
+        )
+
+    def start_indexes(self) -> None:
+        for lineage in self.lineages.values():
+            lineage.start_indexes()
 
     def conflicts(self) -> list[str]:
         """Return why machines do not fit their state, unless a pending migration may fix that."""
@@ -400,3 +423,9 @@ class Registry(MachineVersions):
 
     def _status(self) -> VersionStatus:
         return VersionStatus(self._transaction.databases, self.lineages, self._drivers)
+
+
+def _is_settled(lineage: Lineage) -> bool:
+    """Whether a machine's newest class is in charge, and no write can change the verdicts on it."""
+    is_in_doubt = bool(lineage.conflict) or lineage.evidence.is_needed
+    return not is_in_doubt and is_recorded(lineage, lineage.newest)
