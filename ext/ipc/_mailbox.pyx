@@ -4,7 +4,7 @@
 A batch sent through a pipe is final, however long the receiver stays busy. A batch in the mailbox
 keeps absorbing new commands, so the consumer gets everything at once and no command waits for the
 next batch. A consumer that finds the mailbox empty is woken when it fills. Beside the batch there
-is room for one request for a read index.
+is room for one request for a read index, and for a few short notes to and from other nodes.
 
     producer              mailbox                    consumer
                           EMPTY                      finds nothing, and asks to be woken
@@ -29,7 +29,8 @@ import os
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport uint32_t, uint64_t
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize, PyUnicode_DecodeUTF8
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
 from posix.unistd cimport close as close_fd
@@ -49,6 +50,11 @@ cdef extern from "mailbox_atomics.h" nogil:
     int mailbox_take_asked(mailbox_control* control)
     int mailbox_put_read(mailbox_control* control, uint64_t request)
     uint64_t mailbox_take_read(mailbox_control* control)
+    const Py_ssize_t SHORT_NOTE_BYTES
+    const uint64_t QUEUE_NOTES
+    uint64_t queue_load(const uint64_t* counter)
+    void queue_store(uint64_t* counter, uint64_t value)
+    uint8_t queue_load_length(const uint8_t* length)
 
 cdef uint64_t MAGIC = 0x746F6C7374666172  # "raftslot" in memory
 
@@ -200,7 +206,30 @@ cdef class Mailbox:
         self._alive()
         return mailbox_put_read(self._control, request)
 
+    cpdef bint put_outgoing(self, str nid, bytes note, uint64_t awaited) except -1:
+        """Queue a note for node `nid`. The consumer must then be woken.
+
+        Returns False if the note is too long, or the queue is full.
+        """
+        self._alive()
+        return _put_note(&self._control.outgoing, nid, note, awaited)
+
+    cpdef tuple take_incoming(self):
+        """Remove the oldest note from another node. Returns (its id, the note, 0), or None."""
+        self._alive()
+        return _take_note(&self._control.incoming)
+
     # The consumer
+
+    cpdef bint put_incoming(self, str nid, bytes note) except -1:
+        """Like `put_outgoing`, for a note from node `nid`. The producer must then be woken."""
+        self._alive()
+        return _put_note(&self._control.incoming, nid, note, 0)
+
+    cpdef tuple take_outgoing(self):
+        """Remove the oldest note for another node. Returns `put_outgoing`'s arguments, or None."""
+        self._alive()
+        return _take_note(&self._control.outgoing)
 
     cpdef uint64_t take_read(self) except? 0:
         """Remove and return the request for a read index, or 0 if there is none."""
@@ -236,6 +265,40 @@ cdef class Mailbox:
         payload = PyBytes_FromStringAndSize(<char*> self._data, <Py_ssize_t> length)
         mailbox_leave(control, SLOT_EMPTY)
         return payload
+
+
+cdef bint _put_note(note_queue* queue, str nid, bytes note, uint64_t awaited) except -1:
+    cdef Py_ssize_t nid_bytes, note_bytes = len(note)
+    cdef const char* name = PyUnicode_AsUTF8AndSize(nid, &nid_bytes)
+    cdef uint64_t put = queue_load(&queue.put)
+    if nid_bytes + note_bytes > SHORT_NOTE_BYTES or put - queue_load(&queue.taken) >= QUEUE_NOTES:
+        return False
+
+    cdef short_note* place = &queue.notes[put % QUEUE_NOTES]
+    place.awaited = awaited
+    place.nid_bytes, place.note_bytes = <uint8_t> nid_bytes, <uint8_t> note_bytes
+    memcpy(place.bytes, name, nid_bytes)
+    memcpy(place.bytes + nid_bytes, <const char*> note, note_bytes)
+    queue_store(&queue.put, put + 1)  # last, so that the reader never sees half a note
+    return True
+
+
+cdef tuple _take_note(note_queue* queue):
+    cdef uint64_t taken = queue_load(&queue.taken)
+    cdef uint64_t waiting = queue_load(&queue.put) - taken
+    if waiting == 0:
+        return None
+
+    cdef short_note* place = &queue.notes[taken % QUEUE_NOTES]
+    cdef Py_ssize_t nid_bytes = queue_load_length(&place.nid_bytes)
+    cdef Py_ssize_t note_bytes = queue_load_length(&place.note_bytes)
+    if waiting > QUEUE_NOTES or nid_bytes + note_bytes > SHORT_NOTE_BYTES:
+        raise InvariantError(f"{waiting} notes in a queue, the first of {note_bytes} bytes")
+
+    nid = PyUnicode_DecodeUTF8(place.bytes, nid_bytes, "replace")
+    found = nid, PyBytes_FromStringAndSize(place.bytes + nid_bytes, note_bytes), place.awaited
+    queue_store(&queue.taken, taken + 1)
+    return found
 
 
 cdef int _check_mailbox(_Mapping mapping) except -1:

@@ -6,7 +6,7 @@ from pyraft_fast._consensus.log.wal cimport Wal
 from pyraft_fast._consensus.log.writer cimport LogWriter, WriteJob, write_job
 from pyraft_fast._consensus.publisher cimport Publisher
 from pyraft_fast._consensus.scheduler cimport Scheduler
-from pyraft_fast._consensus.serving_side cimport BatchIntake
+from pyraft_fast._consensus.serving_side cimport BatchIntake, NoteRelay
 from pyraft_fast._consensus.ticker cimport TickCounter
 from pyraft_fast._consensus.transport.large_messages cimport Transfers
 from pyraft_fast._consensus.transport.peers cimport PeerLinks
@@ -21,7 +21,7 @@ from pyraft_fast._native._wire cimport (
 from pyraft_fast._raft.raft cimport Raft
 from pyraft_fast._raft.work cimport RaftWork, ReadState
 
-cdef int _MESSAGE, KIND_COMMANDS
+cdef int _MESSAGE, _NOTE, KIND_COMMANDS
 cdef object APPEND_REPLY
 
 
@@ -39,6 +39,7 @@ cdef class Driver:
     cdef tuple _followed
     cdef HardState _hard
     cdef Mailbox _mailbox
+    cdef NoteRelay _notes
     cdef Queue _writing
     cdef Scheduler _scheduler
     cdef Timer _timer

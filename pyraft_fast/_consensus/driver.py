@@ -47,7 +47,7 @@ from pyraft_fast._consensus.membership.rollback_detector import RollbackDetector
 from pyraft_fast._consensus.parts import MemberParts
 from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.scheduler import Scheduler
-from pyraft_fast._consensus.serving_side import BatchIntake
+from pyraft_fast._consensus.serving_side import BatchIntake, NoteRelay
 from pyraft_fast._consensus.snapshots.keeper import SnapshotKeeper
 from pyraft_fast._consensus.ticker import TICK_MS, TickCounter
 from pyraft_fast._consensus.transport.frames import FrameType
@@ -58,7 +58,6 @@ from pyraft_fast._consensus.transport.identity import (
     Refusal,
 )
 from pyraft_fast._consensus.transport.large_messages import Transfers
-from pyraft_fast._consensus.transport.notes import read_note, send_note
 from pyraft_fast._consensus.transport.peers import LinkTarget
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, encode_forward
 from pyraft_fast._consensus.transport.receiver import Caller
@@ -83,6 +82,7 @@ TICK_SECONDS: Final = TICK_MS / 1000
 SLOW_TICKS: Final = 100  # the interval of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
 _MESSAGE: Final = FrameType.MESSAGE
+_NOTE: Final = FrameType.NOTE
 
 
 class Driver:
@@ -135,6 +135,7 @@ class Driver:
         self._distances = DistanceWatch(self.raft, parts.host.log)
         self.transfers = Transfers(self.raft, self._links)
         self.readiness = PeerReadiness(self.raft)
+        self._notes = NoteRelay(parts, self.readiness)
         self.rollback_detector = RollbackDetector(self.raft)
 
         # Time and housekeeping
@@ -164,6 +165,7 @@ class Driver:
         # has. `_turn_due` is cleared only afterwards, or these inputs would schedule a second turn.
         self.disk.listen()
         self.intake.take()
+        self._notes.take()
         request = self._mailbox.take_read()
         if request:
             self.read(request >> 1, request & 1 == 1)
@@ -314,8 +316,9 @@ class Driver:
         if frame.type == _MESSAGE:
             self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
-        elif frame.type == FrameType.NOTE:
-            self._note_arrived(nid, frame)
+        elif frame.type == _NOTE:
+            if self._notes.arrived(nid, frame, caller.heard_at):
+                self.wake()
         elif frame.type == FrameType.FORWARD:
             self._forwarded(nid, decode_forward(frame))
         elif frame.type == FrameType.FORWARD_REFUSED:
@@ -334,14 +337,10 @@ class Driver:
         if self.raft.leader != self._me.nid or not self._propose(proposal):
             self._links.send(nid, [encode_frame(FrameType.FORWARD_REFUSED, {})])
 
-    def _note_arrived(self, nid: str, frame: Frame) -> None:
-        head = read_note(frame)
-        if not self.readiness.received(nid, head.note, self._poller.time()):
-            self._serving.note(nid, head.note)
-        if head.awaited:
-            self.publisher.hasten(head.awaited)
-            # Of more than three voters, the sender has asked other followers too.
-            self.raft.hasten("" if len(self.raft.voting_peers) > 2 else nid, head.awaited)
+    def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
+        """Send a note to member `nid`, or to all others if ""."""
+        self._notes.send(nid, note, awaited)
+        if awaited:
             self.wake()
 
     def propose(self, proposal: Proposal) -> None:
@@ -484,8 +483,7 @@ class Driver:
 
     def link_up(self, nid: str) -> None:
         """Resume everything that was waiting for the link to `nid`."""
-        for note in self.readiness.own_notes.values():
-            send_note(self._links, self.raft.membership, nid, note)
+        self._notes.link_up(nid)
         self._silence.link_up(nid)
         self.snapshots.link_up(nid)
         self._report_role(None)

@@ -73,7 +73,6 @@ from pyraft_fast._consensus.transport.identity import (
     StartInfo,
     judge_hello,
 )
-from pyraft_fast._consensus.transport.notes import send_note
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
@@ -124,9 +123,10 @@ class ConsensusNode:
         self._system = system
         self._rng = system.new_rng()
         self._mailbox = mailbox
+        self._wake_serving = wake_serving
         self.identity = Identity(0, settings.nid, settings.addr, 0)
 
-        self._wakeup = wakeup  # signalled when the mailbox has a batch or the ring has room
+        self._wakeup = wakeup  # signalled when the mailbox has work or the ring has room
         self._poller = poller_of(system)
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
         later = None if settings.commit_at_once else self._wake_later
@@ -330,6 +330,7 @@ class ConsensusNode:
             system=system,
             serving=self._parent,
             mailbox=self._mailbox,
+            wake_serving=self._wake_serving,
             publisher=self._publisher,
             host=self,
             links=self.links,
@@ -379,7 +380,7 @@ class ConsensusNode:
         path = NodeFile.CALL.path(self._settings.folder, self._settings.nid)
         with contextlib.suppress(OSError):  # only programs with machines have one
             mark = self._system.map_mark(path, False)
-            self._call_watch = CallWatch(mark, driver, partial(self._send_note, driver, ""))
+            self._call_watch = CallWatch(mark, driver, partial(driver.send_note, ""))
 
     def _report_ready(
         self, cluster: int, incarnation: int, start: int, snapshot: SnapshotFile | None
@@ -429,7 +430,7 @@ class ConsensusNode:
             case pipe.ReadRequest(context, by_lease):
                 driver.read(context, by_lease)
             case pipe.Note(nid, note, awaited):
-                self._send_note(driver, nid, note, awaited)
+                driver.send_note(nid, note, awaited)
             case pipe.SnapshotTaken(path, index, term):
                 driver.snapshots.taken(path, index, term)
             case pipe.Fetch(index, nid):
@@ -473,15 +474,6 @@ class ConsensusNode:
             value["ids_claimed"] = self._id_claims.describe(membership, self._poller.time())
         value["credentials"] = [] if self.auth is None else self.auth.info()
         return value
-
-    def _send_note(self, driver: Driver, nid: str, note: bytes, awaited: int = 0) -> None:
-        """Send a note to member `nid`, or to all others if ""."""
-        driver.readiness.sent(note)
-        send_note(self.links, driver.raft.membership, nid, note, awaited)
-        if awaited:
-            driver.raft.hasten(nid, awaited)
-            driver.publisher.expect(awaited)
-            driver.wake()
 
     def show_term(self, term: int) -> None:
         """The serving process is about to be told of `term`."""

@@ -1,5 +1,6 @@
 """The parts that `node` builds from a member's recovered files."""
 
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
@@ -28,6 +29,7 @@ class MemberParts(NamedTuple):
     # The serving process
     serving: ParentPipe
     mailbox: Mailbox
+    wake_serving: Callable[[], None]
     publisher: Publisher
 
     # The other nodes

@@ -6,6 +6,7 @@ every write crosses between the two twice. Shared memory keeps that cheap:
 
     serving                                                          consensus
        ├── mailbox: one growing batch, and one request for a read ──────►│
+       │◄─ mailbox: short reports of digests, to and from other nodes ──►│
        │◄─ ring: committed entries, and the answers to such requests ────┤
        │◄─ the ring's notice: the current lease ─────────────────────────┤
        │◄─ pipe: control messages, and batches that bypass the mailbox ─►│
@@ -23,7 +24,11 @@ The rules
    has to take the pipe. Consensus empties the mailbox before it proposes a batch from the pipe, so
    8 cannot overtake 7. Serving leaves the mailbox alone until consensus has read 8 (see
    `Ring.received`), so 9 cannot overtake 8.
-3. Each side checks what the other has written. A bad length or position raises an error, and is
+3. Notes leave a node in order, by the same two rules. So a report in the mailbox is always sent
+   before the testimony that follows it in the pipe. A report that arrives may overtake a note in
+   the pipe, which does no harm (`_server.digests.comparer`). It does not use the ring, because a
+   node that cannot apply the next entry must still confirm the earlier ones.
+4. Each side checks what the other has written. A bad length or position raises an error, and is
    never used to address memory.
 
 The modules

@@ -36,6 +36,10 @@ class NoteKind(tuple[int | str, int], Enum):
 
 FOR_CONSENSUS: Final = frozenset({NoteKind.READINESS, NoteKind.CANDIDACY, NoteKind.KEEP_LEAD})
 
+# Replies wait for reports of digests, so both processes recognize those by their first bytes: the
+# header of an array of eight fields, the tag and the version. `[:-6]` cuts off the six zeros.
+REPORT_PREFIX: Final = packb([*NoteKind.DIGEST_REPORT, 0, 0, 0, 0, 0, 0])[:-6]
+
 # The first bytes of msgpack's values
 _LONG_ARRAY: Final = b"\xdc"  # of more than 15 items; two bytes with their number follow
 _EMPTY_TEXT: Final = 0xA0  # a short text adds its length to this

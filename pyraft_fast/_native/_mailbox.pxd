@@ -1,9 +1,20 @@
 """The C interface of _mailbox for other compiled modules."""
 
 cimport cython
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint8_t, uint64_t
 
 cdef extern from "mailbox_atomics.h":
+    ctypedef struct short_note:
+        uint64_t awaited
+        uint8_t nid_bytes
+        uint8_t note_bytes
+        char* bytes
+
+    ctypedef struct note_queue:
+        uint64_t put
+        uint64_t taken
+        short_note* notes
+
     ctypedef struct mailbox_control:
         uint64_t magic
         uint64_t size
@@ -11,6 +22,8 @@ cdef extern from "mailbox_atomics.h":
         uint64_t number
         uint64_t count
         uint64_t length
+        note_queue outgoing
+        note_queue incoming
 
 
 @cython.final
@@ -29,5 +42,9 @@ cdef class Mailbox:
     cpdef bint put_read(self, uint64_t request) except -1
     cpdef bytes take(self)
     cpdef uint64_t take_read(self) except? 0
+    cpdef bint put_outgoing(self, str nid, bytes note, uint64_t awaited) except -1
+    cpdef tuple take_outgoing(self)
+    cpdef bint put_incoming(self, str nid, bytes note) except -1
+    cpdef tuple take_incoming(self)
     cdef int _alive(self) except -1
     cdef int _append(self, uint64_t count, Py_buffer* view) except -1

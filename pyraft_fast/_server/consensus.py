@@ -26,6 +26,7 @@ class ConsensusEvents:
     records: Callable[[], None]
     ended: Callable[[str], None]  # the process is gone; the text says how
     note: Callable[[str, bytes], None]  # from the node with that id
+    report: Callable[[str, bytes], None]  # the same for a note that is known to report digests
     snapshot: Callable[[], None]  # consensus needs a new snapshot
     compute: Callable[[BatchToExecute], None]  # a batch for the leader's pipeline
 

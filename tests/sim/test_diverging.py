@@ -23,6 +23,10 @@ BUGS = {
     "no answer waits": (
         "_server.digests.running_digest:RunningDigest.end", "if has_handlers or", "if",
     ),
+    "a node confirms itself through its mailbox": (
+        "_server.link.child:ConsensusChild.send_note",
+        "put_outgoing(nid, note, awaited)", "put_incoming(nid, note)",
+    ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "= self._culprit()", '= ""'),
     "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(", "and 0 and ("),

@@ -47,6 +47,8 @@ Modules
     check_scheduler.py   below level 12, has large containers digested in full, in a later entry
 
 All of this runs in the serving loop's thread. Only the file of outcomes is synced in another.
+A handler's reply waits for a report, so the modules that make and compare reports are compiled, and
+short reports pass between a node's processes through shared memory (`_ipc`).
 
 Rules
 -----

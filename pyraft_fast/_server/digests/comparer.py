@@ -13,13 +13,12 @@ the digested entries in between. A single digest can only prove a difference.
 """
 
 from collections.abc import Iterable, Sequence
-from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
-from msgspec import DecodeError, msgpack
+from msgspec import DecodeError, Struct, msgpack, structs
 
 from pyraft_fast._base.serialization import Unsigned, convert
-from pyraft_fast._ipc.notes import NoteKind, kind_of
+from pyraft_fast._ipc.notes import REPORT_PREFIX, NoteKind, kind_of
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._quorum import commit_index
@@ -39,11 +38,11 @@ WAITING_MAX: Final = 64  # reports that we keep from a node that is ahead of us
 NEVER: Final = (1 << 63) - 1  # larger than any index
 
 
-class DigestReport(NamedTuple):
+class DigestReport(Struct, frozen=True):
     """A node's applied index, its sums at that index, and its latest digests."""
 
     mode: str
-    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+    index: int
     sampled: Sum  # over every 16th entry and all outcomes
     every: Sum | None  # over all entries; only in mode `all`
     pairs: list[tuple[int, int]]  # (index, digest) of the sampled entries since the last report
@@ -73,55 +72,54 @@ class DigestReply(NamedTuple):
 
 _BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a report or an answer
 
-
-# Reports are by far the most frequent notes, so they are recognized and decoded in one step each.
-# `[:-6]` cuts off the six zeros, and leaves the array's header, the kind and the version.
-REPORT_PREFIX: Final = packb([*NoteKind.DIGEST_REPORT, 0, 0, 0, 0, 0, 0])[:-6]
+_REPORT: Final = [*NoteKind.DIGEST_REPORT]
+# Reports are by far the most frequent notes, so they are decoded and checked in one step.
 _decode_report: Final = msgpack.Decoder(
     tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned], tuple[str, ...], Unsigned]
 ).decode
+_WHAT: Final = "a note about digests"
 
 
 def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
     """Encode a note in msgpack."""
-    if isinstance(note, DigestReport):
-        sums = [*note.sampled, *(note.every or ())]
-        flat = [word for pair in note.pairs for word in pair]  # index, digest, index, ...
-        mode, excluded = MODES.index(note.mode), [*note.excluded]
-        return packb([*NoteKind.DIGEST_REPORT, mode, note.index, sums, flat, excluded, note.until])
     if isinstance(note, DigestRequest):
         return packb([*NoteKind.DIGEST_REQUEST, note.low, note.high])
-    flat = [word for pair in note.pairs for word in pair]
-    return packb([*NoteKind.DIGEST_REPLY, note.low, note.high, flat, note.commands])
+    flat = [word for pair in note.pairs for word in pair]  # index, digest, index, ...
+    if isinstance(note, DigestReply):
+        return packb([*NoteKind.DIGEST_REPLY, note.low, note.high, flat, note.commands])
+    mode, sums = MODES.index(note.mode), [*note.sampled, *(note.every or ())]
+    return packb([*_REPORT, mode, note.index, sums, flat, [*note.excluded], note.until])
 
 
 def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply:
     """Decode another node's note. Raises ProtocolError."""
-    what = "a note about digests"
     try:
         if data.startswith(REPORT_PREFIX):
-            return _report(*_decode_report(data)[2:])
-        return _decode_other(kind_of(data), unpackb(data), what)
+            _, _, mode, index, sums, flat, excluded, until = _decode_report(data)
+            return _report(mode, index, sums, flat, excluded, until)
+        return _decode_other(kind_of(data), unpackb(data))
     except (ValueError, IndexError, DecodeError) as error:
-        raise ProtocolError(f"{what} is malformed: {error}") from error
+        raise ProtocolError(f"{_WHAT} is malformed: {error}") from error
 
 
-def _report(mode: int, index: int, sums: list[int], flat: list[int], *rest: Any) -> DigestReport:
-    every = Sum(sums[2], sums[3]) if len(sums) == 4 else None
-    return DigestReport(MODES[mode], index, Sum(sums[0], sums[1]), every, _pairs(flat), *rest)
+def _report(
+    mode: int, index: int, sums: list[int], flat: list[int], excluded: Sequence[str], until: int
+) -> DigestReport:
+    every = (sums[2], sums[3]) if len(sums) == 4 else None
+    pairs = _pairs(flat) if flat else []
+    return DigestReport(MODES[mode], index, (sums[0], sums[1]), every, pairs, excluded, until)
 
 
-def _decode_other(
-    kind: NoteKind | None, fields: Any, what: str
-) -> DigestReport | DigestRequest | DigestReply:
+def _decode_other(kind: NoteKind | None, fields: Any) -> DigestReport | DigestRequest | DigestReply:
     if kind is NoteKind.DIGEST_REQUEST:
-        return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
+        return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], _WHAT))
     if kind is NoteKind.DIGEST_REPORT:  # of another release, with fewer or more fields
-        return _report(*convert(fields[2:6], _BODY, what))
+        mode, index, sums, flat = convert(fields[2:6], _BODY, _WHAT)
+        return _report(mode, index, sums, flat, (), 0)
     if kind is NoteKind.DIGEST_REPLY:
-        low, high, flat, commands = convert(fields[2:6], _BODY, what)
+        low, high, flat, commands = convert(fields[2:6], _BODY, _WHAT)
         return DigestReply(low, high, _pairs(flat), commands)
-    raise ProtocolError(f"{what} has an unknown kind")
+    raise ProtocolError(f"{_WHAT} has an unknown kind")
 
 
 def _pairs(words: list[int]) -> list[tuple[int, int]]:
@@ -130,8 +128,6 @@ def _pairs(words: list[int]) -> list[tuple[int, int]]:
 
 class PeerDigests:
     """The result of comparing digests with one other node."""
-
-    __slots__ = ("agreed", "bases", "differs", "early", "mode", "vouched", "waiting")
 
     def __init__(self) -> None:
         self.mode = ""  # empty until its first report
@@ -154,14 +150,15 @@ class PeerDigests:
         and theirs at entry 500, the totals differ by the digests of the first 500 entries. We note
         that offset at the first comparison, and the sums agree for as long as it stays the same.
         """
-        apart = (mine.total - theirs.total) & WORD
-        if mine.since == theirs.since:
+        (since, total), (their_since, their_total) = mine, theirs
+        apart = (total - their_total) & WORD
+        if since == their_since:
             return apart == 0, True
 
         # Each new starting index adds an offset, so bound their number.
         if len(self.bases) > WAITING_MAX:
             self.bases.clear()
-        base = self.bases.setdefault((every, mine.since, theirs.since), apart)
+        base = self.bases.setdefault((every, since, their_since), apart)
         return base == apart, False
 
     def differ(self, index: int) -> None:
@@ -251,14 +248,14 @@ class DigestComparer:
         if report.index <= self._running_digest.index:
             self._compare_sums(peer, report)
         elif len(peer.waiting) < WAITING_MAX:
-            peer.waiting.append(report._replace(pairs=[]))
+            peer.waiting.append(structs.replace(report, pairs=[]))
         self._update_flags()
 
     def applied(self) -> None:
         """Compare newly applied entries with the reports that arrived early."""
         index = self._running_digest.index
         for peer in self._peers.values():
-            for at in list(takewhile(lambda at: at <= index, peer.early)):
+            while peer.early and (at := next(iter(peer.early))) <= index:
                 self._compare(peer, at, peer.early.pop(at))
             if peer.waiting:
                 due = [report for report in peer.waiting if report.index <= index]
@@ -274,14 +271,15 @@ class DigestComparer:
 
     def _compare_sums(self, peer: PeerDigests, report: DigestReport) -> None:
         """Compare a report's sums with ours at its index, and update `peer`."""
-        mine = self._running_digest.at(report.index)
+        mine = self._running_digest.sums_at(report.index)
         if mine is None or report.index < self._floor:
             return
 
-        if mine.every is not None and report.every is not None:
-            same, whole = peer.same_sums(mine.every, report.every, True)
+        sampled, every = mine
+        if every is not None and report.every is not None:
+            same, whole = peer.same_sums(every, report.every, True)
         else:
-            same, whole = peer.same_sums(mine.sampled, report.sampled, False)
+            same, whole = peer.same_sums(sampled, report.sampled, False)
 
         # Only sums with the same start (`whole`) can clear a known difference. With different
         # starts, it may be hidden in their offset.

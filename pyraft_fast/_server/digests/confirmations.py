@@ -8,6 +8,9 @@ Only a node with held output asks, and it asks just enough voters. The others go
 in large steps, and are confirmed by the regular reports. While handlers run in quick succession, a
 request also covers the next entries, so that their reports come without being asked for.
 
+A follower always asks the leader, which is the first to know that an entry is committed. Another
+follower may learn that only with the next tick, up to 10 ms later.
+
 A node that sends a report *vouches* for its results, since the receiver may then answer clients. If
 the nodes later turn out to differ, `ties` has to know who may have done so. A report can therefore
 *exclude* members, who compare it as usual, but do not count it towards a confirmation:
@@ -15,7 +18,8 @@ the nodes later turn out to differ, `ties` has to know who may have done so. A r
 - A voter that has been silent for seconds is excluded until it is heard again. So a tie does not
   have to wait for a node that was already down.
 - A node that has testified in a tie excludes everybody, and confirms nothing itself, until the
-  repair. Its testimony would otherwise go out of date.
+  repair. Its testimony would otherwise go out of date. Reports that it has made before leave ahead
+  of the testimony, even if they are still in the mailbox (`_ipc`).
 """
 
 import asyncio
@@ -27,7 +31,6 @@ from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.digests.peers import REPORT_SECONDS
 from pyraft_fast._server.digests.running_digest import RunningDigest
 from pyraft_fast._server.digests.ties import ROWS_MAX, Testimony
-from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.state import ReplicaState
 
 ASK_ALL_SECONDS: Final = 0.02  # that a reply waits, before every sweep asks all voters
@@ -47,14 +50,13 @@ class Confirmations:
         self,
         nid: str,
         loop: asyncio.AbstractEventLoop,
-        link: Link,
         state: ReplicaState,
         running_digest: RunningDigest,
         comparer: DigestComparer,
         arm: Callable[[], None],
         recorded_index: Callable[[], int],
     ) -> None:
-        self._nid, self._loop, self._link, self._state = nid, loop, link, state
+        self._nid, self._loop, self._state = nid, loop, state
         self._running_digest, self._comparer = running_digest, comparer
         self._arm, self._recorded_index = arm, recorded_index
         self.holder = HeldReplies(loop, self._ask_quickest)
@@ -65,6 +67,11 @@ class Confirmations:
         self._heard_at: dict[str, float] = {}  # by voter: the time of its last report
         self._absent: dict[str, int] = {}  # by excluded voter: the last entry vouched for to it
         self._has_testified = False
+        self._leader = ""
+
+    def follow(self, leader: str) -> None:
+        """Take note of the leader's id, which is "" if it is unknown."""
+        self._leader = leader
 
     def members_changed(self) -> None:
         """Follow the comparer's members. A sole voter is a majority, and so holds nothing."""
@@ -90,16 +97,21 @@ class Confirmations:
         if index > self._asked_until:
             is_close = before > 0 and index - before <= CLOSE_ENTRIES
             self._asked_until = index + AHEAD_ENTRIES * is_close
-            self._ask(self._comparer.quickest_voters())
+            nids = self._comparer.quickest_voters()
+            if self._leader in self._heard_at and self._leader not in nids:
+                nids.append(self._leader)
+            self._ask(nids)
 
     def _ask(self, nids: Iterable[str]) -> None:
         index = self._running_digest.index
         until = max(index, self._asked_until)
         note = self._note(index, until)
-        if not note:
-            return
         for nid in nids:
-            self._link.send_note(nid, note, awaited=until)
+            self._send(nid, note, until)
+
+    def _send(self, nid: str, note: bytes, awaited: int) -> None:
+        if note and self._state.consensus is not None:
+            self._state.consensus.send_note(nid, note, awaited)
 
     def sweep(self, now: float) -> bool:
         """Ask again, or give up on the oldest output. Returns whether any is still held."""
@@ -118,6 +130,7 @@ class Confirmations:
                 self._absent.pop(nid, None)
         if report.until:
             self._standing[nid] = report.until
+            self._running_digest.await_until(report.until)
             indexes = self.requests.setdefault(nid, [])
             indexes[REQUESTS_MAX - 1 :] = [report.index]
             self.answer()
@@ -136,19 +149,18 @@ class Confirmations:
         for nid, indexes in list(self.requests.items()):
             if due := [index for index in indexes if index <= applied]:
                 # The asking node could not compare sums of an entry that it has yet to apply.
-                if note := self._note(max(due)) or self._note(applied):
-                    self._link.send_note(nid, note)
+                self._send(nid, self._note(max(due), 0) or self._note(applied, 0), 0)
                 indexes[:] = [index for index in indexes if index > applied]
             if not indexes:
                 del self.requests[nid]
 
-    def _note(self, index: int, until: int = 0) -> bytes:
+    def _note(self, index: int, until: int) -> bytes:
         """Encode a report of the sums at `index`. It is empty if we cannot tell them."""
-        known = self._running_digest.at(index)
-        if known is None or self._state.is_partial() or self._state.is_halted:
+        sums = self._running_digest.sums_at(index)
+        if sums is None or self._state.is_partial() or self._state.is_halted:
             return b""
         mode, excluded = self._running_digest.mode, self.excluded()
-        return encode(DigestReport(mode, index, known.sampled, known.every, [], excluded, until))
+        return encode(DigestReport(mode, index, sums[0], sums[1], [], excluded, until))
 
     def excluded(self) -> list[str]:
         """The members that must not count our next report."""

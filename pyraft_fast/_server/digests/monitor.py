@@ -14,6 +14,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.digests.comparer import (
     DigestComparer,
     DigestReport,
@@ -32,6 +33,9 @@ from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.state import ReplicaState
 from pyraft_fast._storage.disk import Disk
+from pyraft_fast.errors import ProtocolError
+
+logger = get_logger(__name__)
 
 # The least time between reports in mode `sampled`. Each one wakes all processes of the cluster.
 REPORT_SECONDS: Final = 0.1
@@ -82,7 +86,7 @@ class DivergenceMonitor:
 
         self.is_undecided = False  # clients are held, because this node may be wrong
         self.confirmations = Confirmations(
-            host.nid, loop, link, state, self.running_digest, self.comparer, arm, recorded_index
+            host.nid, loop, state, self.running_digest, self.comparer, arm, recorded_index
         )
         self.holder = self.confirmations.holder
 
@@ -102,7 +106,7 @@ class DivergenceMonitor:
         self.comparer.members(
             (member.nid, member.incarnation, member.role == "voter") for member in members.members
         )
-        self.running_digest.members_changed(is_alone=self.comparer.alone)
+        self.running_digest.members_changed(self.comparer.alone)
         self.confirmations.members_changed()
         self._changed()
 
@@ -169,8 +173,13 @@ class DivergenceMonitor:
             self._link.send_note("", encode(self.comparer.report(self.confirmations.excluded())))
 
     def receive(self, nid: str, data: bytes) -> None:
-        """Handle another node's note about digests. Raises ProtocolError."""
-        note = decode(data)
+        """Handle another node's note about digests."""
+        try:
+            note = decode(data)
+        except ProtocolError as error:
+            logger.warning("node %s: %s", nid, error)
+            return
+
         if isinstance(note, DigestReport):
             self.peers.reported(nid, note.index)
             if not self._state.is_halted:
@@ -220,7 +229,7 @@ class DivergenceMonitor:
             f"a majority agrees with this node up to entry {self.comparer.agreed()}"
         )
 
-    def hold(self, is_wrong: bool) -> None:
+    def hold(self, *, is_wrong: bool) -> None:
         """Serve no clients until a majority has confirmed the data as they are now.
 
         Pass `is_wrong` if it is already certain that no majority has these data, or that a repair

@@ -18,7 +18,7 @@ from array import array
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._native._keyspace import DigestedCommand, mix
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
@@ -35,23 +35,8 @@ COMMANDS_MAX: Final = 64 * 1024  # digests of commands that are kept
 WORD: Final = (1 << 64) - 1  # the mask that keeps a sum within 64 bits
 
 
-class Sum(NamedTuple):
-    """A running sum over the entries after index `since`."""
-
-    since: int
-    total: int
-
-
-class DigestedEntry(NamedTuple):
-    """A digested entry and the sums up to it. `every` is the sum `all`, or None in other modes.
-
-    For the last entry of a snapshot only the sums are known, and `digest` is None.
-    """
-
-    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
-    digest: int | None
-    sampled: Sum
-    every: Sum | None
+# A running sum is (since, total), and covers the entries after index `since`.
+Sum: TypeAlias = tuple[int, int]
 
 
 class EntryDetails(NamedTuple):
@@ -77,6 +62,7 @@ class RunningDigest:
         # The newest entry that a majority must confirm before any output leaves. That is one with
         # the outcome of a plain handler, or in mode `all` any entry.
         self.due = 0
+        self.awaited = -1  # other nodes wait for our reports of the entries up to this one
         self._on_due: Callable[[int], None] | None = None
         self._since = self._total = 0  # the sum over every 16th entry and all outcomes
         self._all_since = self._all_total = 0  # and in mode `all` over all of them
@@ -111,6 +97,9 @@ class RunningDigest:
             if self._on_due is not None:
                 self._on_due(index)
                 self.needs_monitor = True
+
+    def await_until(self, index: int) -> None:
+        self.awaited = max(self.awaited, index)
 
     def report_arrived(self) -> None:
         self.needs_monitor = bool(self.every)
@@ -193,30 +182,32 @@ class RunningDigest:
     @property
     def sampled(self) -> Sum:
         """The sum over every 16th entry and all outcomes."""
-        return Sum(self._since, self._total)
+        return self._since, self._total
 
     @property
     def all(self) -> Sum | None:
         """The sum over all entries, or None except in mode `all`."""
-        return Sum(self._all_since, self._all_total) if self.mode == ALL else None
+        return (self._all_since, self._all_total) if self.mode == ALL else None
 
     def take_fresh(self, most: int) -> list[tuple[int, int]]:
         """Return the newest `most` unreported digests (all for 0), and mark all as reported."""
         fresh, self.fresh, self.has_new_outcomes = self.fresh, [], False
         return fresh[-most:]
 
-    def at(self, index: int) -> DigestedEntry | None:
-        """The newest digested entry up to `index`, with the sums as they were at `index`.
+    def sums_at(self, index: int) -> tuple[Sum, Sum | None] | None:
+        """Return `sampled` and `all` as they were at an entry.
 
-        None where that is not known: not applied yet, or too long ago.
+        The result is None if that entry is not applied yet, or was too long ago.
         """
-        place = bisect_right(self._order, index)
-        if index > self.index or not place:
+        if index > self.index:
             return None
-        at = self._order[place - 1]
-        digest, total, all_total = self._known[at]
-        every = Sum(self._all_since, all_total) if self.mode == ALL else None
-        return DigestedEntry(at, digest, Sum(self._since, total), every)
+        known = self._known.get(index)
+        if known is None:  # it has no digest, and so has the sums of an earlier entry
+            place = bisect_right(self._order, index)
+            if not place:
+                return None
+            known = self._known[self._order[place - 1]]
+        return (self._since, known[1]), (self._all_since, known[2]) if self.mode == ALL else None
 
     def is_sampled(self, index: int) -> bool:
         """Whether all commands of an entry are digested."""
@@ -263,8 +254,8 @@ class RunningDigest:
 
     def saved_at(self, index: int) -> tuple[int, ...]:
         """Like `saved`, for an earlier entry. The result is empty if its sums are not known."""
-        known = self.at(index)
-        return () if known is None else (*known.sampled, *(known.every or ()))
+        sampled, every = self.sums_at(index) or ((), None)
+        return (*sampled, *(every or ()))
 
     def matches(self, index: int, saved: list[int]) -> bool:
         """Whether the sums at `index` are known to be those that another node `saved` there."""
@@ -276,10 +267,8 @@ class RunningDigest:
 
         Only sums with the same start are compared.
         """
-        known = self.at(index)
-        mine = () if known is None else (known.sampled, known.every)
-        pairs = zip(mine, saved[::2], saved[1::2], strict=False)
-        return any(own and own.since == since and own.total != total for own, since, total in pairs)
+        pairs = zip(self.sums_at(index) or (), saved[::2], saved[1::2], strict=False)
+        return any(own and own[0] == since and own[1] != total for own, since, total in pairs)
 
     def replace(self, index: int, saved: tuple[int, ...]) -> None:
         """Start again from a snapshot of entry `index`, with the sums that were `saved` in it.

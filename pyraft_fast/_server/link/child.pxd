@@ -8,7 +8,7 @@ cdef int ADDED_WAKE, NOT_ADDED
 
 cdef class ConsensusChild:
     cdef readonly object take, sleep, lease, shortcut, _pipe
-    cdef object _loop, _events, _child, _wake, _clear, _on_records, _decoder, _backlog
+    cdef object _loop, _events, _child, _wake, _clear, _on_records, _on_report, _decoder, _backlog
     cdef Ring _ring
     cdef Mailbox _mailbox
     cdef unsigned long long _given_bytes, _proposed_bytes
@@ -21,5 +21,7 @@ cdef class ConsensusChild:
     cdef bint _is_added(self, int added) except -1
     cpdef bint is_behind(self) except -1
     cpdef read(self, unsigned long long context, bint by_lease)
+    @cython.locals(report=tuple)
+    cdef _take_reports(self)
     cdef _write(self, bytes head, body=*)
     cdef _try_send(self, parts)

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import pipe
+from pyraft_fast._ipc.notes import REPORT_PREFIX
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
@@ -58,7 +59,7 @@ class ConsensusChild:
         self._pipe = self._child.pipe
         self._wake = partial(system.wake, self._child.to_consensus)
         self._clear = partial(system.clear, self._child.to_serving)
-        self._on_records = events.records
+        self._on_records, self._on_report = events.records, events.report
         ring, mailbox = self._child.ring, self._child.mailbox
         self._ring, self._mailbox = ring, mailbox
         self.take, self.sleep, self.lease = ring.take, ring.sleep, ring.posted
@@ -134,7 +135,10 @@ class ConsensusChild:
         self._send(REQUESTS[request.name](request_id, *request.fields))
 
     def send_note(self, nid: str, note: bytes, awaited: int = 0) -> None:
-        if len(self._backlog) < BACKLOG_PARTS_MAX:
+        may_pass = note.startswith(REPORT_PREFIX) and self._open and not self.is_behind()
+        if may_pass and self._mailbox.put_outgoing(nid, note, awaited):
+            self._wake()
+        elif len(self._backlog) < BACKLOG_PARTS_MAX:
             self._send(pipe.Note(nid, note, awaited))
 
     def shutdown(self) -> None:
@@ -215,6 +219,7 @@ class ConsensusChild:
         elif isinstance(message, pipe.Resend):
             events.resend()
         elif isinstance(message, pipe.NoteFrom):
+            self._take_reports()  # they may be older
             events.note(message.nid, message.note)
         elif isinstance(message, pipe.LogLine):
             events.log(message.level, message.text)
@@ -240,7 +245,12 @@ class ConsensusChild:
 
     def _on_wakeup(self) -> None:
         self._clear()
+        self._take_reports()  # first, because replies wait for them, and applying may take long
         self._on_records()
+
+    def _take_reports(self) -> None:
+        while self._open and (report := self._mailbox.take_incoming()) is not None:
+            self._on_report(report[0], report[1])
 
     def release(self) -> None:
         if self._ring.release():  # consensus waits for space

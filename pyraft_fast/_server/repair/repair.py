@@ -380,7 +380,7 @@ class Repair:
         # Data that no majority had are served only when enough nodes have loaded them. With digests
         # off, `every` is 0 and nothing could confirm our data, so we do not hold.
         if monitor.running_digest.every and (is_wrong or not declaration.is_majority):
-            monitor.hold(is_wrong)
+            monitor.hold(is_wrong=is_wrong)
 
         # Our data count, so write a snapshot. The overruled nodes need one, and without it our own
         # next start would run the culprit again, perhaps with another result.

@@ -7,7 +7,7 @@ from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
-from pyraft_fast._server.replica.subsystem import Context, Subsystem
+from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
 
 
 class CheckOwner(Protocol):
@@ -59,6 +59,9 @@ class CheckSubsystem(Subsystem):
     def consensus_ready(self, ready: Ready) -> None:
         if self.is_on:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
+
+    def role_changed(self, change: RoleChange) -> None:
+        self.monitor.confirmations.follow(change.now.leader_nid)
 
     def members_changed(self, members: Members) -> None:
         self.monitor.members(members)

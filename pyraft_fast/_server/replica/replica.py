@@ -290,6 +290,7 @@ class Replica:
             records=self.turn.drain,
             ended=self._ended,
             note=self._receive,
+            report=self.checks.monitor.receive,
             snapshot=self.log.saving.ask,
             compute=self.machines.driver.batch_arrived,
         )

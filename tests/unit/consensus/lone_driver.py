@@ -55,7 +55,11 @@ class LoneDriver:
             attach_driver=lambda **hooks: vars(self.disk).update(hooks),
         )
         self.serving = SimpleNamespace(
-            role=self._role, resend=self._resend, want_snapshot=MagicMock()
+            role=self._role,
+            resend=self._resend,
+            want_snapshot=MagicMock(),
+            note=MagicMock(),
+            wake=MagicMock(),
         )
         host = MagicMock()
         host.identity = Identity(7, "1", "host1:1", 1)
@@ -85,6 +89,7 @@ class LoneDriver:
             newest_snapshot=self.newest,
             folder=str(folder),
             mailbox=self.mailbox,
+            wake_serving=self.serving.wake,
             system=OS,
             history=MagicMock(files=None),
         )

@@ -19,6 +19,8 @@ SIZE = 64
 CONTROL_BYTES = 4096
 STATE_AT, COUNT_AT, LENGTH_AT = 128, 152, 160
 FULL, ADDING = 1, 2
+NOTES_PUT_AT, NOTE_LENGTH_AT = 256, 393  # of the outgoing queue, and of its first note
+NOTES, NOTE_BYTES = 8, 182
 SECONDS_MAX = 60
 
 
@@ -75,6 +77,36 @@ def test_one_request_for_a_read_waits_beside_the_batch(ends: tuple[Mailbox, Mail
     assert giver.put_read(5)
     assert batch_in(taker) == (1, 1, 1, b"a")
     assert taker.take_read() == 5
+
+
+def test_notes_come_out_in_order_in_each_direction(ends: tuple[Mailbox, Mailbox]) -> None:
+    giver, taker = ends
+    for count in (1, NOTES, 3, NOTES):
+        notes = [(f"é{number}", bytes([number]) * number) for number in range(count)]
+        assert all(giver.put_outgoing(*note, 2**64 - 1) for note in notes)
+        assert giver.take_incoming() is None
+        assert all(taker.put_incoming(*note) for note in notes)
+        assert [*iter(taker.take_outgoing, None)] == [(*note, 2**64 - 1) for note in notes]
+        assert [*iter(giver.take_incoming, None)] == [(*note, 0) for note in notes]
+
+
+def test_a_note_without_room_is_refused(ends: tuple[Mailbox, Mailbox]) -> None:
+    giver, taker = ends
+    longest = b"x" * (NOTE_BYTES - 1)
+    assert not giver.put_outgoing("é", longest, 0)
+    assert all(giver.put_outgoing("2", longest, number) for number in range(NOTES))
+    assert not giver.put_outgoing("", b"", 0)
+    assert taker.take_outgoing() == ("2", longest, 0)
+    assert giver.put_outgoing("", b"", 0)
+
+
+@pytest.mark.parametrize(("at", "value"), [(NOTES_PUT_AT, NOTES + 1), (NOTE_LENGTH_AT, NOTE_BYTES)])
+def test_a_corrupt_note_is_not_taken(ends: tuple[Mailbox, Mailbox], at: int, value: int) -> None:
+    giver, taker = ends
+    giver.put_outgoing("2", b"note", 0)
+    write_word(giver, at, value, 1)
+    with pytest.raises(InvariantError):
+        taker.take_outgoing()
 
 
 def test_nothing_is_put_over_what_lies_there(ends: tuple[Mailbox, Mailbox]) -> None:

@@ -81,3 +81,14 @@ def test_the_applier_does_not_yield_while_a_client_waits(
     state: dict[str, Any], processor: Processor
 ) -> None:
     assert run(applier_of(processor, **state), processor, 100 * RUN_SECONDS) == 0
+
+
+def test_the_applier_does_not_yield_while_another_node_awaits_a_confirmation(
+    processor: Processor,
+) -> None:
+    applier = applier_of(processor)
+    applier._running_digest.await_until(2)
+    applier.resume_after(2)
+    assert run(applier, processor, 10 * RUN_SECONDS) == 0
+    applier.resume_after(3)
+    assert run(applier, processor, 10 * RUN_SECONDS) > 0

@@ -41,7 +41,7 @@ from pyraft_fast.worker.worker import MergedWorker
 from tests.unit.server.dispatch_table_of import dispatch_table_of
 
 WORDS = st.integers(0, 2**64 - 1)
-SUMS = st.tuples(WORDS, WORDS).map(lambda pair: Sum(*pair))
+SUMS = st.tuples(WORDS, WORDS)
 PAIRS = st.lists(st.tuples(WORDS, WORDS), max_size=5)
 
 
@@ -253,7 +253,7 @@ def test_a_snapshot_of_another_mode_keeps_what_both_have() -> None:
     every = Machine("2", ALL, "12")
     every.running_digest.replace(40, sampled.running_digest.saved())
     assert every.running_digest.sampled == sampled.running_digest.sampled
-    assert every.running_digest.all == Sum(40, 0)
+    assert every.running_digest.all == (40, 0)
     every.receive(sampled)
     assert every.comparer.agreed_by_all() == 40
 
@@ -293,9 +293,7 @@ def test_the_history_of_digests_is_bounded() -> None:
     (peer,) = one.comparer._peers.values()
     assert len(peer.early) == ENTRIES_MAX and len(peer.waiting) == WAITING_MAX
     assert len(two.running_digest._known) == ENTRIES_MAX
-    assert len(
-        encode(DigestReport(ALL, 1, Sum(0, 2**64 - 1), None, [(2**64 - 1,) * 2] * PAIRS_MAX))
-    )
+    assert len(encode(DigestReport(ALL, 1, (0, 2**64 - 1), None, [(2**64 - 1,) * 2] * PAIRS_MAX)))
     running_digest = one.running_digest
     for index in range(1, 40):
         running_digest.begin()

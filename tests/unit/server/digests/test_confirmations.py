@@ -1,14 +1,17 @@
 """Output waits for a majority after a handler's write, in a node with fake peers."""
 
+import copy
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from pyraft_fast._ipc.notes import REPORT_PREFIX
+from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests import confirmations, held_replies
-from pyraft_fast._server.digests.comparer import REPORT_PREFIX, DigestReport, decode
-from pyraft_fast._server.digests.running_digest import SAMPLED, Sum
+from pyraft_fast._server.digests.comparer import DigestReport, decode
+from pyraft_fast._server.digests.running_digest import SAMPLED
 from pyraft_fast.errors import Uncertain
 from tests.unit.server.fake import Client, FakeNode, eventually, service
 from tests.unit.server.fake_peers import apply, join_others, receive, started
@@ -24,7 +27,7 @@ def node(tmp_path: Path) -> Iterator[FakeNode]:
 def report(node: FakeNode, **changed: object) -> DigestReport:
     digest = service(node).replica.checks.monitor.running_digest
     own = node.in_loop(lambda: DigestReport(SAMPLED, digest.index, digest.sampled, None, []))
-    return own._replace(**changed)
+    return copy.replace(own, **changed)
 
 
 def sent_to(node: FakeNode, nid: str) -> list[DigestReport]:
@@ -60,7 +63,7 @@ def test_all_output_waits_until_a_majority_has_the_handlers_outcome(node: FakeNo
         assert sent_to(node, "2")[0].until
 
         receive(node, "2", report(node, excluded=["1"]))
-        receive(node, "3", report(node, sampled=Sum(0, 1)))
+        receive(node, "3", report(node, sampled=(0, 1)))
         assert all(is_silent(node, one) for one in (writer, reader, subscriber))
         assert not call.done()
 
@@ -68,6 +71,19 @@ def test_all_output_waits_until_a_majority_has_the_handlers_outcome(node: FakeNo
         assert [writer.reply(), reader.reply(), reader.reply()] == [1, "value", "PONG"]
         assert subscriber.reply() == ["message", "news", "hello"]
         assert str(call.get(10)) == "1"
+
+
+def test_a_follower_asks_the_leader_even_if_another_voter_was_quicker(node: FakeNode) -> None:
+    receive(node, "2", report(node))
+    follower = RoleStatus("follower", service(node).replica.role.term, "3", "127.0.0.1:3", True)
+    node.in_loop(lambda: node.consensus().events.role(follower))
+    with node.client() as client:
+        client.send("stamp")
+        await_held(node, 1)
+        # Only the first request counts, since a later sweep asks both voters anyway.
+        notes = node.in_loop(node.log.notes.copy)
+        asked = [to for to, note in notes if to and note.startswith(REPORT_PREFIX)]
+        assert asked[:2] == ["2", "3"]
 
 
 def test_scripts_and_built_in_writes_wait_for_nobody(node: FakeNode) -> None:
@@ -104,7 +120,7 @@ def test_a_reply_that_a_snapshot_overtakes_names_that_cause(node: FakeNode) -> N
     with node.client() as client:
         client.send("stamp")
         await_held(node, 1)
-        node.in_loop(lambda: monitor.snapshot_loaded(has_handlers=True))
+        node.in_loop(lambda: monitor.snapshot_loaded(True))
         assert "UNCERTAIN a snapshot install" in str(client.reply())
 
 
@@ -153,7 +169,7 @@ def test_a_node_that_has_testified_confirms_nothing(node: FakeNode) -> None:
     with node.client() as client:
         client.send("stamp")
         await_held(node, 1)
-        receive(node, "3", report(node, sampled=Sum(0, 1)))
+        receive(node, "3", report(node, sampled=(0, 1)))
         node.in_loop(service(node).replica.checks.monitor.confirmations.testify)
         receive(node, "2", report(node, until=1))
         assert is_silent(node, client)

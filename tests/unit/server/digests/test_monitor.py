@@ -8,7 +8,7 @@ import pytest
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, DigestRequest, decode
 from pyraft_fast._server.digests.marker import mark_diverged
 from pyraft_fast._server.digests.monitor import EXIT_DIVERGED
-from pyraft_fast._server.digests.running_digest import ALL, Sum
+from pyraft_fast._server.digests.running_digest import ALL
 from pyraft_fast.errors import StartError
 from tests.e2e.cluster import eventually
 from tests.unit.server.fake import FakeLog, FakeNode, running, service
@@ -23,7 +23,7 @@ def twin(node: FakeNode, wrong: bool = False) -> DigestReport:
     assert every is not None
     if not wrong:
         return DigestReport(ALL, running_digest.index, running_digest.sampled, every, [])
-    other = Sum(every.since, every.total ^ 1)
+    other = (every[0], every[1] ^ 1)
     pairs = [(running_digest.index, (running_digest.digest_of(running_digest.index) or 0) ^ 1)]
     return DigestReport(ALL, running_digest.index, running_digest.sampled, other, pairs)
 

@@ -19,7 +19,7 @@ from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.comparer import DigestReport
-from pyraft_fast._server.digests.running_digest import SAMPLED, Sum
+from pyraft_fast._server.digests.running_digest import SAMPLED
 from pyraft_fast._server.process.shutdown import ShutdownSequence
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._server.upgrades.programs import Functions
@@ -302,7 +302,7 @@ def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
         eventually(lambda: "h" in node.data)
         assert node.store.level == 3
         node.in_loop(lambda: service(node).replica.second_passed([]))
-        assert service(node).replica.checks.monitor.running_digest.sampled == Sum(0, 0)
+        assert service(node).replica.checks.monitor.running_digest.sampled == (0, 0)
     assert not list(tmp_path.glob("*.outcomes*"))
 
 
@@ -350,7 +350,7 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
 def report_of(node: FakeNode, wrong: int = 0) -> DigestReport:
     running_digest = service(node).replica.checks.monitor.running_digest
     return DigestReport(
-        SAMPLED, running_digest.index, Sum(0, running_digest.sampled.total ^ wrong), None, []
+        SAMPLED, running_digest.index, (0, running_digest.sampled[1] ^ wrong), None, []
     )
 
 

@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.limits import MAILBOX_BYTES
+from pyraft_fast._ipc import pipe
+from pyraft_fast._ipc.notes import REPORT_PREFIX
 from pyraft_fast._ipc.ring import Ring, make_wakeup
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._mailbox import Mailbox
@@ -16,6 +18,7 @@ from pyraft_fast._server.link.child import ConsensusChild
 
 RING_BYTES = 4096
 BATCH = bytes(MAILBOX_BYTES + 1)  # too large for the mailbox
+REPORT = REPORT_PREFIX + b"sums"
 
 
 class Ends:
@@ -27,6 +30,8 @@ class Ends:
         self.theirs.setblocking(False)
         self.ring = Ring.create(RING_BYTES)
         self.writers: list[Callable[[], None]] = []
+        self.readers: dict[int, Callable[[], None]] = {}
+        self.events: list[object] = []
         self.mailbox = Mailbox.create()
         self.wakeup = make_wakeup()
         started = SimpleNamespace(
@@ -36,14 +41,18 @@ class Ends:
             to_serving=0,
             to_consensus=self.wakeup,
         )
-        system = System(start_child=lambda *_, **__: started)
+        system = System(start_child=lambda *_, **__: started, clear=lambda _: None)
         loop: Any = SimpleNamespace(
-            add_reader=lambda *_: None,
+            add_reader=self.readers.__setitem__,
             add_writer=lambda _, callback: self.writers.append(callback),
             remove_writer=lambda _: self.writers.clear(),
         )
         settings: Any = SimpleNamespace(ring_bytes=RING_BYTES, for_consensus=dict)
-        events: Any = SimpleNamespace(records=None)
+        events: Any = SimpleNamespace(
+            records=lambda: self.events.append("records"),
+            report=lambda nid, note: self.events.append((nid, note)),
+            note=lambda nid, note: self.events.append((nid, note)),
+        )
         self.serving = ConsensusChild(settings, 0, 0, loop, events, system)
 
     def is_woken(self) -> bool:
@@ -149,3 +158,30 @@ def test_no_batch_passes_by_one_that_the_pipe_has_no_room_for(ends: Ends) -> Non
     assert not ends.serving.propose(1, 2, 1, b"small")
     ends.read()
     assert ends.serving.propose(1, 3, 1, b"small")
+
+
+def test_a_report_takes_the_mailbox_and_passes_no_note_in_the_pipe(ends: Ends) -> None:
+    ends.read()
+    ends.serving.send_note("2", REPORT, 7)
+    assert ends.is_woken() and not ends.serving.is_behind()
+    ends.serving.send_note("", b"a testimony")
+    ends.serving.send_note("3", REPORT)
+    assert ends.mailbox.take_outgoing() == ("2", REPORT, 7)
+    assert ends.mailbox.take_outgoing() is None
+    notes = pipe.Note("", b"a testimony"), pipe.Note("3", REPORT)
+    assert ends.theirs.recv(1000) == b"".join(map(pipe.encode, notes))
+
+
+def test_a_long_report_takes_the_pipe(ends: Ends) -> None:
+    ends.read()
+    ends.serving.send_note("2", REPORT + bytes(1000), 7)
+    assert ends.theirs.recv(2000) == pipe.encode(pipe.Note("2", REPORT + bytes(1000), 7))
+
+
+def test_reports_are_delivered_before_records_and_later_notes(ends: Ends) -> None:
+    ends.mailbox.put_incoming("2", REPORT)
+    ends.readers[0]()
+    ends.mailbox.put_incoming("3", REPORT)
+    ends.theirs.send(pipe.encode(pipe.NoteFrom("3", b"a testimony")))
+    ends.readers[ends.serving._pipe.fileno()]()
+    assert ends.events == [("2", REPORT), "records", ("3", REPORT), ("3", b"a testimony")]

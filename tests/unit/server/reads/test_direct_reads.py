@@ -107,6 +107,7 @@ def test_a_read_sees_keys_expire_and_no_later_read_sees_them_again(bench: Leader
         assert client.ask("CLIENT CONSISTENCY local", "GET k") == ["OK", None]
 
 
+@pytest.mark.from_source
 def test_no_read_sees_an_entry_before_its_outcome_is_checked(
     bench: LeaderWithLease, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,6 +155,7 @@ def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: LeaderWithL
     assert not isinstance(answer, CompletedFuture)
 
 
+@pytest.mark.from_source
 @pytest.mark.parametrize("obstacle", ["diverged", "undecided", "stopping", "leaderless"])
 def test_a_node_that_must_not_answer_runs_no_read(bench: LeaderWithLease, obstacle: str) -> None:
     replica = service(bench.node).replica

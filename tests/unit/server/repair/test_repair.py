@@ -9,7 +9,6 @@ from pyraft_fast._server.digests import peers, ties
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, decode
 from pyraft_fast._server.digests.monitor import EXIT_DIVERGED
 from pyraft_fast._server.digests.peers import Stuck
-from pyraft_fast._server.digests.running_digest import Sum
 from pyraft_fast._server.repair import repair
 from pyraft_fast._storage.snapshot import read_items
 from pyraft_fast._store import repairs
@@ -51,12 +50,12 @@ def suspend(node: FakeNode, name: str) -> None:
 def all_differ(node: FakeNode, *odd: str, stuck: str = "23") -> None:
     """Nodes 2 and 3 have other results for these commands of the last entry, and are stuck."""
     running_digest = service(node).replica.checks.monitor.running_digest
-    index, every = running_digest.index, running_digest.all and Sum(0, 1)
+    index, every = running_digest.index, running_digest.all and (0, 1)
     same = [
         one for name, one in zip(*running_digest.details(index), strict=True) if name not in odd
     ]
     for nid in "23":
-        receive(node, nid, DigestReport(running_digest.mode, index, Sum(0, 1), every, []))
+        receive(node, nid, DigestReport(running_digest.mode, index, (0, 1), every, []))
         receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
     for nid in stuck:
         note = Stuck().encode(ties.Testimony(index, index, 0, [], [(index, int(nid))], {}))
@@ -115,7 +114,7 @@ def test_a_majoritys_declaration_overrules_no_node_that_differs_only_later(tmp_p
         running_digest = service(node).replica.checks.monitor.running_digest
         at, sums = running_digest.index, [*running_digest.saved()]
         apply(node, ["stamp"])
-        receive(node, "2", DigestReport("sampled", running_digest.index, Sum(0, 1), None, []))
+        receive(node, "2", DigestReport("sampled", running_digest.index, (0, 1), None, []))
         declare(node, 1, at=at, sums=sums)
         assert info(node)["repairs_uncleared"] and not service(node).replica.agreement.stall
 
@@ -239,7 +238,7 @@ def one_differs(node: FakeNode, odd: str) -> None:
     )
     index = running_digest.index
     same = [one for name, one in zip(*running_digest.details(index), strict=True) if name != odd]
-    receive(node, "3", DigestReport(running_digest.mode, index, Sum(0, 1), None, []))
+    receive(node, "3", DigestReport(running_digest.mode, index, (0, 1), None, []))
     receive(node, "3", DigestReply(index, index, [(index, 1)], [*same, 1]))
     receive(node, "2", node.in_loop(service(node).replica.checks.monitor.comparer.report))
     eventually(lambda: info(node)["repairs_uncleared"] > count)
