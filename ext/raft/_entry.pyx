@@ -169,6 +169,15 @@ cpdef uint32_t arguments_crc(words) except? 0:
         drop(&out)
 
 
+cpdef int untrack(container) except -1:
+    """Keep the garbage collector from visiting a list or dict that can be part of no cycle.
+
+    Thousands of calls may be in flight. If their containers survived a collection, they would count
+    towards a full one, which stops the program for tens of milliseconds.
+    """
+    return hide_from_collector(container)
+
+
 def unpackb(buffer, int raw_depth=NO_DEPTH, bint is_stored=False, /):
     """Decode the single value that fills `buffer`.
 

@@ -251,12 +251,19 @@ def decode_record(record, /):
 
 
 cpdef list decode_commands(bytes payload, Py_ssize_t count):
-    """The same for a payload of `count` commands that is in no record yet."""
+    """The same for a payload of `count` commands that is in no record yet.
+
+    Their pairs and lists of words are not tracked (see `untrack`), so no value may refer to those.
+    """
     cdef In source
     memset(&source, 0, sizeof(source))
     source.size = len(payload)
     source.data = <const unsigned char*> PyBytes_AS_STRING(payload)
-    return take_some(&source, &count, count, None, None)
+    cdef list commands = take_some(&source, &count, count, None, None)
+    for command in commands:
+        PyObject_GC_UnTrack(<void*> command)
+        hide_from_collector((<tuple> command)[1])
+    return commands
 
 
 cpdef bint has_payload(record, bytes payload) except -1:

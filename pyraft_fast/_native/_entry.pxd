@@ -28,3 +28,4 @@ cpdef Py_ssize_t add_command(batch, words, long long target) except -1
 cpdef list decode_commands(bytes payload, Py_ssize_t count)
 cpdef bint has_payload(record, bytes payload) except -1
 cpdef uint32_t arguments_crc(words) except? 0
+cpdef int untrack(container) except -1

@@ -2,6 +2,7 @@
 
 cimport cython
 
+from pyraft_fast._native._entry cimport untrack
 from pyraft_fast._native._keyspace cimport storable
 from pyraft_fast._native._msgpack cimport Writer, new_writer
 
@@ -18,6 +19,9 @@ cdef class StoreChange:
     cdef readonly bint is_cleared
 
 
+# Thousands of results may be in flight, and the garbage collector need not visit them. An error may
+# lead back to its result, but the pipeline lets go of that when it ends or its node stops.
+@cython.no_gc
 cdef class LoggedResult:
     cdef readonly bint is_error, is_wait
     cdef readonly object packed
@@ -30,6 +34,7 @@ cdef class LoggedResult:
 
 
 @cython.final
+@cython.no_gc
 cdef class Result(LoggedResult):
     cdef readonly bytes data
     cdef readonly list changes
@@ -41,7 +46,7 @@ cpdef StoreChange store_change(store_name, dict items, dict deadlines, removed)
 @cython.locals(delta=StoreChange)
 cpdef StoreChange clearing_change(StoreChange change, dict items)
 cpdef Result answer_result(answer, list changes, list deltas)
-@cython.locals(out=Writer, is_exact=bint, delta=StoreChange, result=Result)
+@cython.locals(out=Writer, is_exact=bint, delta=StoreChange, change=StoreChange, result=Result)
 cdef Result _result(int kind, answer, packed, list changes, list deltas)
 @cython.locals(is_exact=bint)
 cdef bint _put_delta(Writer out, StoreChange delta) except -1

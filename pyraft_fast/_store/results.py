@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 from msgspec.msgpack import encode
 
-from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._entry import packb, unpackb, untrack
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast._native._msgpack import Writer, new_writer
 from pyraft_fast.errors import CommandError, RaftException
@@ -164,6 +164,10 @@ def _result(
     is_exact = True
     for delta in deltas:
         is_exact &= _put_delta(out, delta)
+
+    untrack(changes)
+    for change in changes:
+        untrack(change.items)
 
     result = Result.__new__(Result)
     result.data = out.finish()

@@ -9,7 +9,8 @@ upgrade, and the nodes would end up with different data.
 
 So the leader runs the call first, without storing anything. It logs the call's *result*: the items
 that changed, and the answer or exception. Every node, the leader too, stores the changes only when
-it applies the committed entry. The caller's own node then replies.
+it applies the committed entry. The leader recognizes the entry by its bytes, and so need not decode
+it. The caller's own node then replies.
 
     caller's node           leader                              every node
     batch ── routing ─────► pipeline and driver ──► Raft log ─► apply ─► reply
@@ -79,7 +80,7 @@ When something fails
   runs again from its first call. Old results that reach the log in the new term fail rule 1.
 - A caller times out, after 2.5 s without progress. It gets UNCERTAIN, because an entry may still
   be committed. From then on, its node resends a batch with calls as an empty one
-  (`routing.batch_to_execute`).
+  (`entry.own_batch`).
 - The caller's node loses its consensus process. Its callers get UNCERTAIN, and a new session
   begins. The old batches are not resent, but those that have left may still take effect.
 - A node restarts. It stores the results in its log again, and runs no method.
@@ -91,10 +92,9 @@ All of them run in the serving thread. The entry's format is in `_store.computed
 
     routing      on the caller's node: which batches must go to the leader
     pipeline     on the leader: the rules for the queue and the entries in flight, without I/O
-    entry        one entry on its way through the pipeline
+    entry        a queued batch, and the entry in which its calls run
     driver       the I/O for those rules: it runs calls in time slices, and proposes entries
     handoff      lets another node run a batch while nodes have different programs
     apply        on every node: whether an entry counts, and each call's result
-    change_set   the faster form of that, for an entry that has nothing but calls
     timers       makes the calls that machines have scheduled
 """

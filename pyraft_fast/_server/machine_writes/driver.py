@@ -143,6 +143,10 @@ class MachineWriteDriver:
             self._supervisor.trials.close()
             self._pipeline.leadership_changed(is_leader)
 
+    def stop(self) -> None:
+        """Drop all batches and results."""
+        self._pipeline.leadership_changed(False)
+
     def set_available(self, is_available: bool) -> None:
         """Take the verdict of `Availability.may_compute`, after each event that bears on it."""
         self._is_available = is_available

@@ -534,7 +534,7 @@ class PendingEntry:
 def _bytes_in(result: Result) -> int:
     """Estimate the memory of a call's changes."""
     size = len(result.data)
-    is_shortened = result.deltas != result.changes  # its bytes may then hold only small patches
+    is_shortened = result.deltas is not result.changes  # its bytes may then hold only small patches
     for change in result.changes:
         size += ITEM_BYTES * (len(change.items) + len(change.deadlines))
         if is_shortened:

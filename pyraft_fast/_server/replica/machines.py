@@ -97,4 +97,5 @@ class MachineSubsystem(Subsystem):
         self.driver.times.clear()
 
     def stop(self) -> None:
+        self.driver.stop()
         self.supervisor.close()

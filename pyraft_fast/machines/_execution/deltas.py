@@ -14,6 +14,7 @@ from pyraft_fast._store.results import StoreChange, Stored, clearing_change, sto
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.overlay import Overlay
+from pyraft_fast.machines._state.transaction import MachineTransaction
 
 
 class Sizes:
@@ -30,8 +31,20 @@ class Sizes:
 sizes: Final = Sizes()
 
 
-def short_delta(overlay: Overlay, change: StoreChange) -> StoreChange:
-    """One store's changes as they go into the log. `overlay` shows the store before them."""
+def short_deltas(transaction: MachineTransaction, changes: list[StoreChange]) -> list[StoreChange]:
+    """A call's changes as they go into the log. That is the same list if none gets shorter."""
+    deltas = changes
+    for at in range(len(changes)):
+        change = changes[at]
+        delta = _short_delta(transaction.overlay_of(change.store_name), change)
+        if delta is not change:
+            deltas = deltas.copy() if deltas is changes else deltas
+            deltas[at] = delta
+    return deltas
+
+
+def _short_delta(overlay: Overlay, change: StoreChange) -> StoreChange:
+    """The delta of one store. `overlay` shows the store before the change."""
     # After `self.orders.clear()`, the log should not have to name each of a million items.
     if len(change.removed) >= sizes.cleared_items_min and _removes_all(overlay, change):
         kept = {name: stored for name, stored in change.items.items() if stored is not None}
@@ -47,7 +60,7 @@ def short_delta(overlay: Overlay, change: StoreChange) -> StoreChange:
 
 
 def whole_delta(change: StoreChange) -> StoreChange:
-    """Like `short_delta`, without looking at the store."""
+    """The delta of a change that is logged in full."""
     return store_change(change.store_name, change.items, change.deadlines, list(change.removed))
 
 

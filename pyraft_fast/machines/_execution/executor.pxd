@@ -3,7 +3,7 @@ cimport cython
 from pyraft_fast._commands.running_loop cimport set_loop
 from pyraft_fast._store.computed cimport Executor
 from pyraft_fast._store.results cimport LoggedResult, Result, StoreChange, answer_result, is_small
-from pyraft_fast.machines._execution.deltas cimport short_delta, store_delta, whole_delta
+from pyraft_fast.machines._execution.deltas cimport short_deltas, store_delta, whole_delta
 from pyraft_fast.machines._state.in_flight cimport InFlight
 from pyraft_fast.machines._state.store_view cimport StoreView
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
@@ -23,7 +23,7 @@ cdef class MachineExecutor(Executor):
     cpdef tuple end(self)
     @cython.locals(result=Result)
     cpdef Result run(self, words, failure)
-    @cython.locals(transaction=MachineTransaction, change=StoreChange, deltas=list)
+    @cython.locals(transaction=MachineTransaction, change=StoreChange)
     cdef Result _compute(self, words, list changes)
     cpdef apply(self, words, LoggedResult result)
     @cython.locals(view=StoreView, change=StoreChange)

@@ -37,7 +37,7 @@ from pyraft_fast._store.results import (
 from pyraft_fast._store.rng import SeededRandom
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException
-from pyraft_fast.machines._execution.deltas import short_delta, store_delta, whole_delta
+from pyraft_fast.machines._execution.deltas import short_deltas, store_delta, whole_delta
 from pyraft_fast.machines._execution.interfaces import SwitchSteps
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._execution.runner import CommandRunner
@@ -188,15 +188,11 @@ class MachineExecutor(Executor):
         if find is not None and not is_small(answer):
             _check_sendable(name, answer)
 
-        deltas = []
-        for change in changes:
-            if find is None:
-                # A migration may rename tables, so the overlays may not show the values that it
-                # replaces. Its changes are therefore logged in full, without patches.
-                deltas.append(whole_delta(change))
-            else:
-                deltas.append(short_delta(transaction.overlay_of(change.store_name), change))
-        return answer_result(answer, changes, deltas)
+        if find is None:
+            # A migration may rename tables, so the overlays may not show the values that it
+            # replaces. Its changes are therefore logged in full, without patches.
+            return answer_result(answer, changes, [whole_delta(change) for change in changes])
+        return answer_result(answer, changes, short_deltas(transaction, changes))
 
     def capture(self, write: Callable[[], object]) -> CallChanges:
         """Run a write between batches, and return its changes. No later call sees them.

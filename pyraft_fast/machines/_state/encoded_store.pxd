@@ -7,6 +7,9 @@ from pyraft_fast.machines._state.transaction cimport MachineTransaction
 from pyraft_fast.machines._state.write_set cimport WriteSet
 from pyraft_fast.machines._values.value_type cimport ValueType
 
+cdef dict NO_DEADLINES
+cdef frozenset NO_NAMES
+
 
 cdef class EncodedStore(WriteSet):
     cdef public MachineTransaction transaction
@@ -24,7 +27,7 @@ cdef class EncodedStore(WriteSet):
     cdef as_committed(self, str name, stored)
     cpdef bint has_deadlines(self) except -1
     cpdef stored_deadline(self, str name)
-    @cython.locals(changes=dict, deadlines=dict)
+    @cython.locals(changes=dict, deadlines=dict, is_timed=bint)
     cpdef capture(self, list captured)
     cpdef store_logged(self, store)
     cpdef store_directly(self, store)
@@ -35,3 +38,5 @@ cdef class EncodedStore(WriteSet):
     cdef _note_old(self, str name, stored)
     cdef _update_watchers(self, names)
     cpdef touched(self, names)
+    @cython.locals(deadlines=dict)
+    cdef dict _logged_deadlines(self, dict changes)

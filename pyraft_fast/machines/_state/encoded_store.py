@@ -23,6 +23,7 @@ from pyraft_fast.machines._state.write_set import WriteSet
 from pyraft_fast.machines._values.value_type import ValueType
 
 NO_NAMES: Final[frozenset[str]] = frozenset()
+NO_DEADLINES: Final[dict[str, Any]] = {}  # shared by most captured changes, and never filled
 
 
 class EncodedStore(WriteSet):
@@ -128,19 +129,8 @@ class EncodedStore(WriteSet):
         """Append the command's changes to `captured`, for the log."""
         changes, self.changes = self.changes, {}
 
-        # In the log, a changed item loses its deadline unless one is listed. So we list those of
-        # the items that were changed in place, and need not list None for a changed item.
-        deadlines = {}
-        if self.held and self.has_deadlines():
-            for name in self.held:
-                if name in changes and name not in self.assigned_names:
-                    deadlines[name] = self.stored_deadline(name)
-        if self.deadlines:
-            deadlines.update(self.deadlines)
-        if deadlines:
-            for name in changes:
-                if deadlines.get(name, 0) is None:
-                    del deadlines[name]
+        is_timed = bool(self.deadlines or (self.held and self.has_deadlines()))
+        deadlines = self._logged_deadlines(changes) if is_timed else NO_DEADLINES
 
         removed: Collection[str] = NO_NAMES
         if self.removed:  # handed over, since `clear` may have put a million names there
@@ -152,6 +142,22 @@ class EncodedStore(WriteSet):
         if self.conversion is not None and changes:
             spare_name = str(self.conversion.spare.number)  # a named store's `number` is its name
             captured.append(store_change(spare_name, dict.fromkeys(changes), {}, ()))
+
+    def _logged_deadlines(self, changes: dict[str, Any]) -> dict[str, Any]:
+        """In the log, a changed item loses its deadline unless one is listed.
+
+        So we list those of the items that were changed in place, and no None for a changed item.
+        """
+        deadlines = {}
+        if self.has_deadlines():
+            for name in self.held:
+                if name in changes and name not in self.assigned_names:
+                    deadlines[name] = self.stored_deadline(name)
+        deadlines.update(self.deadlines)
+        for name in changes:
+            if deadlines.get(name, 0) is None:
+                del deadlines[name]
+        return deadlines
 
     def clear_for_logged(self, new_items: dict[str, Any]) -> None:
         """Prepare for `store_logged`, if a change removes all items and then sets `new_items`.
