@@ -21,7 +21,7 @@ not run again.
 
 import operator
 from functools import cached_property, reduce
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 from msgspec import inspect as msgspec_types
@@ -45,8 +45,10 @@ from pyraft_fast.machines._values.purpose import (
     SHOW,
     Purpose,
 )
-from pyraft_fast.machines._values.pydantic_internals import EXTRA
+from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET
 from pyraft_fast.machines._values.records import RecordField
+
+NAMES: Final = list[str]
 
 
 class PydanticCodec(RecordCodec):
@@ -201,10 +203,11 @@ class Model(PydanticCodec):
             object.__setattr__(model, EXTRA, extras)
 
         if data is not None and GIVEN in data:
-            model.model_fields_set.clear()
-            own = {stored: name for name, stored in self.stored_names.items()}
-            given = msgspec.convert(data[GIVEN], list[str])
-            model.model_fields_set.update(own.get(name, name) for name in given)
+            given = msgspec.convert(data[GIVEN], NAMES)
+            if self.stored_names:
+                own = {stored: name for name, stored in self.stored_names.items()}
+                given = [own.get(name, name) for name in given]
+            object.__setattr__(model, FIELDS_SET, set(given))
         elif data is not None and entry_allows(EXACT_TYPES):
             # A field that the class has gained since has its default, and so is not set.
             lacking = [field.name for field, _ in self.fields if field.stored_name not in data]

@@ -10,8 +10,11 @@ import sys
 from collections.abc import Collection
 from contextlib import suppress
 from copy import deepcopy
-from functools import partial
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from functools import cache, partial
 from typing import Any, Final
+from uuid import UUID
 
 import msgspec
 
@@ -20,6 +23,10 @@ from pyraft_fast.machines._values.models import aliases_of, fields_of, is_defaul
 from pyraft_fast.machines._values.pydantic_internals import FIELDS_SET, is_root
 
 BY_NAME_VERSION: Final = (2, 11)  # the first that can validate by field names in place of aliases
+# `deepcopy` takes about 10 µs to rebuild one of the last six, which no validator can change.
+IMMUTABLE: Final = frozenset(
+    {str, int, float, bool, bytes, type(None), datetime, date, time, timedelta, Decimal, UUID}
+)
 
 
 def run_validator(validate: Any, data: Any) -> Any:
@@ -64,18 +71,18 @@ def check(value: Any, fields: dict[str, Any]) -> None:
     A validator need not accept its own result: `Base64Bytes` turns b"YWI=" into b"ab". Such a field
     passes if pydantic can read what it writes for it, as Python objects or as JSON.
     """
-    cls, infos = type(value), fields_of(type(value))
+    cls = type(value)
 
     # Leave out the unset fields that still have their default, as the original input did: pydantic
     # normally does not validate a default, and a validator may ask which fields are set. A
     # dataclass does not record that, so all its fields with their default count as unset.
-    defaults = {name for name in infos.keys() & fields if is_default(infos[name], fields[name])}
-    unset = defaults - getattr(value, FIELDS_SET, set())
+    unset = _with_default(cls, fields, fields.keys() - getattr(value, FIELDS_SET, ()))
     try:
         _validate(cls, fields, unset)
     except Exception as error:
         # In a model that was loaded from the state, all fields count as set. So try again without
         # any that have their default, and then with the failing ones as pydantic writes them.
+        defaults = _with_default(cls, fields, set(fields))
         with suppress(Exception):
             return _validate(cls, fields, defaults)
         with suppress(Exception):
@@ -91,16 +98,28 @@ def check(value: Any, fields: dict[str, Any]) -> None:
         raise  # the first error
 
 
+def _with_default(cls: Any, fields: dict[str, Any], names: set[str]) -> set[str]:
+    """Those of `names` whose fields have their default."""
+    if not names:
+        return names
+    infos = fields_of(cls)
+    return {name for name in names & infos.keys() if is_default(infos[name], fields[name])}
+
+
+@cache
+def _validates_by_name() -> bool:
+    return tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2])) >= BY_NAME_VERSION
+
+
 def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
     """Validate a copy of the fields that are not `omitted`, and discard the result."""
     # A root model's only field is its whole input, and so cannot be left out.
-    if not is_root(cls):
+    if omitted and not is_root(cls):
         fields = {name: field for name, field in fields.items() if name not in omitted}
     # Strict mode would refuse a dict for a dataclass, and the JSON data that `check` falls back on.
     validate = partial(pydantic_internals.validator_of(cls).validate_python, strict=False)
 
-    version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
-    if version < BY_NAME_VERSION:
+    if not _validates_by_name():
         run_validator(validate, _input(cls, _by_alias(cls, fields)))
         return
 
@@ -123,7 +142,12 @@ def _by_alias(cls: Any, fields: dict[str, Any]) -> dict[str, Any]:
 
 def _input(cls: Any, fields: dict[str, Any]) -> Any:
     """Copy the fields for a model's validator, which may change its input."""
-    return deepcopy(fields["root"] if is_root(cls) else fields)
+    memo: dict[int, Any] = {}
+    copy = {
+        name: field if type(field) in IMMUTABLE else deepcopy(field, memo)
+        for name, field in fields.items()
+    }
+    return copy["root"] if is_root(cls) else copy
 
 
 def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
