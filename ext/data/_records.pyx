@@ -5,7 +5,8 @@ cimport cython
 from cpython.dict cimport PyDict_Next
 from cpython.list cimport PyList_New, PyList_SET_ITEM
 from cpython.object cimport (
-    Py_TPFLAGS_HAVE_GC, PyObject, PyObject_GenericSetAttr, PyTypeObject, visitproc,
+    Py_TPFLAGS_HAVE_GC, PyObject, PyObject_GenericGetAttr, PyObject_GenericSetAttr, PyTypeObject,
+    visitproc,
 )
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
@@ -46,6 +47,11 @@ cpdef bint has_memory_image(value, bytes image) except -1:
     cdef Py_ssize_t size = Py_TYPE(<PyObject*> value).tp_basicsize - sizeof(PyObject)
     cdef const char* memory = <char*> <PyObject*> value + sizeof(PyObject)
     return len(image) == size and memcmp(memory, <const char*> image, size) == 0
+
+
+cpdef object own_attribute(value, str name):
+    """`getattr` without the class's hooks, which make it three times as slow for a model."""
+    return PyObject_GenericGetAttr(value, name)
 
 
 cpdef list values_in_order(dict given, tuple names):

@@ -1,12 +1,13 @@
 cimport cython
 
 from pyraft_fast._native._msgpack cimport Writer
-from pyraft_fast._native._records cimport values_in_order
+from pyraft_fast._native._records cimport own_attribute, values_in_order
 from pyraft_fast.machines._values.codecs.base cimport Codec
 from pyraft_fast.machines._values.codecs.record_layout cimport BoundField, RecordLayout
 from pyraft_fast.machines._values.purpose cimport Purpose
 
 cdef object UNSET
+cdef str EXTRA, FIELDS_SET
 
 
 cdef class RecordLowering(RecordLayout):

@@ -18,7 +18,7 @@ from msgspec import UNSET, ValidationError
 
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Writer
-from pyraft_fast._native._records import values_in_order
+from pyraft_fast._native._records import own_attribute, values_in_order
 from pyraft_fast._store.rules import EXACT_TYPES
 from pyraft_fast.machines._values import losses, models
 from pyraft_fast.machines._values.codecs.base import GIVEN, Codec, prefix_path
@@ -95,14 +95,14 @@ class RecordLowering(RecordLayout):
 
     def _given(self, model: Any) -> list[str]:
         """The stored names of a model's fields that are set."""
-        names = getattr(model, FIELDS_SET)
+        names = own_attribute(model, FIELDS_SET)
         if self.stored_names:
             names = [self.stored_names.get(name, name) for name in names]
         return sorted(names)
 
     def _has_unset(self, model: Any, purpose: Purpose) -> bool:
         """Whether a model's data must list the fields that are set, because some are not."""
-        given = getattr(model, FIELDS_SET)
+        given = own_attribute(model, FIELDS_SET)
         # Counting is quicker, unless the set may have the names of extras or of unknown fields.
         if self.takes_any_field or purpose.unknown_fields is not None:
             has_all = self._names_set <= given
@@ -114,12 +114,12 @@ class RecordLowering(RecordLayout):
         """The values of an instance's fields, with UNSET for those that it lacks."""
         if self._has_fields_in_dict:
             # This gives None unless the dict has exactly these keys, in this order.
-            items = values_in_order(value.__dict__, self._names)
+            items = values_in_order(own_attribute(value, "__dict__"), self._names)
             if items is not None:
                 return items
         if not (self._is_model or self._class is dict):
             return [getattr(value, bound.name, UNSET) for bound in self._bound_fields]
-        entries = value.__dict__ if self._is_model else value
+        entries = own_attribute(value, "__dict__") if self._is_model else value
         items = values_in_order(entries, self._names)  # quicker than looking them up
         return [entries.get(name, UNSET) for name in self._names] if items is None else items
 
@@ -130,15 +130,15 @@ class RecordLowering(RecordLayout):
                 raise ValidationError(self.unstorable_reason)
             for check in self.checks:
                 check(value)
-        if self._is_model and getattr(value, EXTRA) and not purpose.is_legacy:
-            self.check_extras(getattr(value, EXTRA))
+        if self._is_model and own_attribute(value, EXTRA) and not purpose.is_legacy:
+            self.check_extras(own_attribute(value, EXTRA))
         if purpose.finds_attributes and self._has_attributes(value):
             raise losses.HasAttributes
 
     def _has_attributes(self, value: Any) -> bool:
         """Whether an instance may have more to lose than its fields."""
         if self._hides_attributes or (
-            self._counts_attributes and len(value.__dict__) != len(self._names)
+            self._counts_attributes and len(own_attribute(value, "__dict__")) != len(self._names)
         ):
             return has_changed_attributes(value)
         return False
@@ -264,7 +264,7 @@ class RecordLowering(RecordLayout):
             return None
         if self._class is dict and len(value) != len(self._names):
             return None
-        if self._is_model and self.has_more_than_fields and getattr(value, EXTRA):
+        if self._is_model and self.has_more_than_fields and own_attribute(value, EXTRA):
             return None
 
         items = self._items_of(value)
