@@ -66,7 +66,7 @@ MAGIC = "pyraft-fast snapshot"
 # The version is the level, or VERSION_MIN for data from below it. A release that opened a snapshot
 # of a later level would run new writes by its own rules, and they would differ in a replay.
 VERSION_MIN = 11
-VERSIONS_KNOWN = (1, 2, 3, 4, 5, 10, 11, 12)  # before 10, a version stood for one or two levels
+VERSIONS_KNOWN = (1, 2, 3, 4, 5, 10, 11, 12, 13)  # before 10, a version stood for one or two levels
 
 _SYNC_BYTES = 1 << 20
 

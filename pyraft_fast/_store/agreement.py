@@ -27,7 +27,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 12  # the highest level that this release supports
+LEVEL: Final = 13  # the highest level that this release supports
 LEVEL_MIN: Final = 11  # lower levels are replayed, but take no new writes
 
 # These are the command names of agreement entries. A release that does not know a name logs it, so
@@ -43,6 +43,7 @@ NEEDS_RELEASE: Final = {
     10: "this cluster needs release 0.10 or later",
     11: "this cluster needs release 0.11 or later",
     12: "this cluster needs release 0.12 or later",
+    13: "this cluster needs release 0.13 or later",
 }
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 

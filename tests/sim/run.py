@@ -19,7 +19,7 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
 from pyraft_fast._storage import names, snapshot
-from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN, Agreement
 from pyraft_fast._store.codes import freeze
 from pyraft_fast._store.rules import COMPUTED_WRITES
 from tests import IS_COMPILED, SHIPPED_SIZES
@@ -216,7 +216,8 @@ class Simulation:
         if is_old:
             self.first_snapshot = snapshot.Meta(CLUSTER, index, term, EPOCH_MS, membership, {}, 0)
             if "old level" in self.shape.features:  # our machines need level 5
-                level = rng.choice([rng.randrange(COMPUTED_WRITES, LEVEL_MIN), LEVEL_MIN])
+                replayed = rng.randrange(COMPUTED_WRITES, LEVEL_MIN)
+                level = rng.choice([replayed, *range(LEVEL_MIN, LEVEL)])
                 self.first_snapshot = self.first_snapshot._replace(
                     agreement=Agreement(level).encode(), level=level
                 )

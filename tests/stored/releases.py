@@ -20,6 +20,7 @@ COMMITS: Final = {
     9: "fa109ef",
     10: "5e8a682",
     11: "5e55f0f",
+    12: "bcd4141",
 }
 # What any of them needs to be built and to run our programs
 PACKAGES: Final = (

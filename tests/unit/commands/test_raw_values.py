@@ -17,7 +17,7 @@ from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._native._keyspace import BUILT_IN, FullCheck, OutcomeHandler
 from pyraft_fast._native._raw_text import RawText, ValueFilter, decode_raw, has_raw
 from pyraft_fast._native._resp import Parser, encode, encode_command
-from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast._store.types import LongList, RedisSet, SortedSet, Stream
 from pyraft_fast._store.watches import Watch
 from tests.support.long_words import BINARY, EMOJI, LONG_WORDS
@@ -173,7 +173,7 @@ def streams(dealer: Dealer) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", sample(1, range(30)))
-@pytest.mark.parametrize("level", [LEVEL - 1, LEVEL])
+@pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL])
 def test_random_histories_do_the_same(level: int, seed: int) -> None:
     """The oracle is a node that gets and stores only str; see `Twins`."""
     dealer = LongDealer(seed)
