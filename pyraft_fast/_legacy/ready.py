@@ -166,7 +166,9 @@ class OldSchedule:
 keep_for_replays(Limits, OldLimits, {"further_used", "window_lengths"})
 keep_for_replays(Locks, OldLocks, {"withdrawn_owners"})
 keep_for_replays(
-    Queue, OldQueue, {"attempts_per_retry", "delay_ends", "by_delay_end", "delay_alarms"}
+    Queue,
+    OldQueue,
+    {"attempts_per_retry", "delay_ends", "by_delay_end", "delay_alarms", "gap_ends", "ids_in_gaps"},
 )
 keep_for_replays(
     Schedule, OldSchedule, {"claim_owners", "next_starts", "withdrawn_runs", "slots_by_time"}

@@ -73,14 +73,17 @@ def _advance_config(state: State, floor: int) -> int:
 def _advance_queue(state: State, floor: int) -> int:
     """Make new job ids start above `floor`, and return it. Waiting jobs keep their ids.
 
-    A queue assumes that every id between its fields `begun` and `last` is a waiting job. So `begun`
-    must jump along with `last`, and the jobs that it passes go into `again`, the table of waiting
-    jobs with lower ids.
+    A queue assumes that every id between its fields `begun` and `last` is a waiting job, or lies in
+    a gap that it has recorded. So `begun` must jump along with `last`, and the jobs that it passes
+    go into `again`, the table of waiting jobs with lower ids. The gaps are then behind it too.
     """
     for job in sorted(map(int, state["jobs"])):
         if job > _get(state, "begun"):
             _set(state["again"], job, True)
     _set(state[""], "begun", floor)
+    if _get(state, "ids_in_gaps"):
+        _set(state[""], "ids_in_gaps", 0)
+        state["gap_ends"].clear()
     return floor
 
 

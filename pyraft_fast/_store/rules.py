@@ -200,3 +200,7 @@ CALL_MOMENTS: Final = 12  # an entry has each call's moment, and a transaction's
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string
 ITEM_REPAIRS: Final = 12  # each machine has a write with which an operator changes its items
 INNER_BOOLEANS: Final = 12  # in RESP3, True inside a list or dict is a boolean, and not OK
+
+# Level 13, release 0.13
+# `Queue.done` records the gap that a cancelled job leaves, and does not requeue the jobs before it.
+CANCELLED_RANGES: Final = 13

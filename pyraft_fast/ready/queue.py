@@ -30,6 +30,17 @@ worker dies, the job is already in the right place. It counts as failed once it 
 
 The number of an attempt identifies its lease. If the worker of attempt 1 was only slow, and calls
 `done` after attempt 2 has begun, it is refused.
+
+Cancelled jobs
+--------------
+`done(id, 0)` of a new job leaves a *gap* in the ids. Adjacent gaps are joined, and only the two
+ends of each are stored, so that `take` can pass it in one step:
+
+    id        3      4    5  6  7    8    9      10
+              begun  new  cancelled  new  cancelled, up to `last`
+    gap_ends              7     5         10     9
+
+A gap never starts right after `begun`, since `begun` then moves to its end.
 """
 
 from dataclasses import dataclass
@@ -77,8 +88,10 @@ class Queue(Machine):
     jobs: dict[int, Job]  # jobs with attempts left
     failed: dict[int, Job]  # jobs in or past their last attempt
     last: int = 0  # the highest job id
-    # All ids above this one, up to `last`, are new jobs that wait for their first attempt.
+    # The ids above this one, up to `last`, are new jobs that wait for their first attempt, or gaps.
     begun: int = 0
+    gap_ends: dict[int, int]  # maps the first id of each gap to its last, and the last to the first
+    ids_in_gaps: int = 0
     again: dict[int, bool]  # earlier jobs that are waiting
     taken: dict[int, bool]  # jobs with a lease, which may have expired
     leases: Leases[int, bool]  # jobs with a valid lease
@@ -203,7 +216,8 @@ class Queue(Machine):
         """Counts the jobs that a worker could take now."""
         abandoned = sum(id in self.jobs for id in self._ended_leases())
         past_their_delay = len(self.delay_ends) - len(self.delay_alarms)
-        return self.last - self.begun + len(self.again) + abandoned + past_their_delay
+        new = self.last - self.begun - self.ids_in_gaps
+        return new + len(self.again) + abandoned + past_their_delay
 
     @read
     def in_delay(self) -> int:
@@ -240,7 +254,26 @@ class Queue(Machine):
         while len(ids) < count and self.begun < self.last:
             self.begun += 1
             ids.append(self.begun)
+            if self.ids_in_gaps:
+                self._pass_gap()
         return ids
+
+    def _leave_gap(self, id: int) -> None:
+        """Record that a new job is cancelled, and join it with the gaps on either side."""
+        first = self.gap_ends.pop(id - 1, id)
+        last = self.gap_ends.pop(id + 1, id)
+        self.gap_ends[first] = last
+        self.gap_ends[last] = first
+        self.ids_in_gaps += 1
+        self._pass_gap()
+
+    def _pass_gap(self) -> None:
+        """If a gap follows `begun`, move `begun` to its end and forget it."""
+        last = self.gap_ends.pop(self.begun + 1, None)
+        if last is not None:
+            self.gap_ends.pop(last, None)  # a gap of one id has only one item
+            self.ids_in_gaps -= last - self.begun
+            self.begun = last
 
     def _ended_leases(self) -> list[int]:
         count = len(self.taken) - len(self.leases)
@@ -283,13 +316,17 @@ class Queue(Machine):
             return False
 
         # Only a new job makes this method change the state, and only in `done`: the other callers
-        # first check for a lease, which a new job lacks. `take` expects every id above `begun` to
-        # exist. So if `begun` is 3 and job 6 is about to be removed, we move 4 and 5 to `again`,
-        # and go on after 6. Below the level UNTAKEN_JOBS, we must act like older nodes, which leave
-        # the gap, although `take` then raises KeyError when it gets there.
-        if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
-            self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
-            self.begun = id
+        # first check for a lease, which a new job lacks.
+        if id > self.begun:
+            level = self._work.store.level
+            if level >= rules.CANCELLED_RANGES:
+                self._leave_gap(id)
+            elif level >= rules.UNTAKEN_JOBS:
+                # A node of release 0.12 may still lead, and its `take` raises KeyError at a gap. So
+                # if `begun` is 3 and job 6 is cancelled, we move 4 and 5 to `again`, and go on
+                # after 6. Even older nodes did nothing here, and a replay must do the same.
+                self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
+                self.begun = id
         return True
 
     def _return(self, id: int) -> None:

@@ -19,7 +19,7 @@ _NEW_FIELDS: Final[dict[type[Machine], set[str]]] = {}
 def keep_for_replays(kind: type[Machine], old: type, new_fields: set[str]) -> None:
     """Let the functions of `old` stand in for a machine's writes where every node runs those.
 
-    `new_fields` are the dicts and indexes that the machine did not have then.
+    `new_fields` are the fields and indexes that the machine did not have then.
     """
     _NEW_FIELDS[kind] = new_fields
     for name, old_write in inspect.getmembers(old, inspect.isfunction):
@@ -51,7 +51,7 @@ def keep_fingerprints(shape: Shape, method: Method) -> None:
 
 
 def new_fields_of(shape: Shape) -> set[str]:
-    """The dicts and indexes of a ready-made machine that old logs do not know."""
+    """The fields and indexes of a ready-made machine that old logs do not know."""
     return {name for base in shape.kind.__mro__ for name in _NEW_FIELDS.get(base, ())}
 
 
@@ -61,6 +61,7 @@ def as_released(shape: Shape, method: Method) -> tuple[Shape, Method]:
     if not new_fields or not method.is_write:
         return shape, method
     old_shape = shape._replace(
+        fields={name: form for name, form in shape.fields.items() if name not in new_fields},
         tables={name: forms for name, forms in shape.tables.items() if name not in new_fields},
         indexes={name: index for name, index in shape.indexes.items() if name not in new_fields},
     )

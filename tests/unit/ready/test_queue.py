@@ -1,15 +1,20 @@
-"""The leases, delays and batches of a queue."""
+"""The leases, delays, batches and cancelled jobs of a queue."""
 
+import random
 from collections.abc import Iterator
 from datetime import date
+from typing import Any
 
 import pytest
 
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.rules import CANCELLED_RANGES
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.ready.queue import JOBS_MAX, OLDEST_LEASES
 from pyraft_fast.testing import Cluster
 from tests.support.work import lines_run
+from tests.unit.machines.bench import Bench
 
 
 class Days(TypedQueue[date]): ...
@@ -111,3 +116,119 @@ def test_no_machine_gives_a_lease_that_ends_at_once(cluster: Cluster) -> None:
         for lease in ("0", "-1"):
             with pytest.raises(CommandError, match="longer than 0 seconds"):
                 cluster.command(*line.split(), lease)
+
+
+class PlainQueue:
+    """A model that lists its waiting ids. Its jobs never run out of attempts."""
+
+    def __init__(self) -> None:
+        self.keeps_new_jobs = False  # as from the level CANCELLED_RANGES
+        self.last = 0
+        self.new: list[int] = []
+        self.again: list[int] = []
+        self.attempts: dict[int, int] = {}
+
+    def put_many(self, bodies: list[Any], attempts: int) -> list[int]:
+        ids = [*range(self.last + 1, self.last + 1 + len(bodies))]
+        self.last = ids[-1]
+        self.new += ids
+        self.attempts |= dict.fromkeys(ids, 0)
+        return ids
+
+    def take_many(self, count: int) -> list[tuple[int, int]]:
+        ids = [(self.again or self.new).pop(0) for _ in range(min(count, self.waiting()))]
+        for id in ids:
+            self.attempts[id] += 1
+        return [(id, self.attempts[id]) for id in ids]
+
+    def give_back(self, id: int, attempt: int) -> bool:
+        if self.attempts.get(id) != attempt or id in self.again + self.new:
+            return False
+        self.again.append(id)
+        return True
+
+    def done(self, id: int, attempt: int) -> bool:
+        if self.attempts.get(id) != attempt:
+            return False
+        del self.attempts[id]
+        while not self.keeps_new_jobs and id in self.new:
+            self.again.append(self.new.pop(0))
+        for ids in (self.again, self.new):
+            if id in ids:
+                ids.remove(id)
+        return True
+
+    def done_many(self, jobs: list[tuple[int, int]]) -> list[bool]:
+        return [self.done(*job) for job in jobs]
+
+    def waiting(self) -> int:
+        return len(self.again) + len(self.new)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_cancelling_matches_a_model_while_the_level_rises(seed: int) -> None:
+    rng, model = random.Random(seed), PlainQueue()
+    kind, body = (Days, date.min) if seed % 2 else (Queue, "a")
+    run = Bench(kind, level=CANCELLED_RANGES - 1).migrate()
+
+    def compare(name: str, *args: Any) -> None:
+        assert run(lambda queue: getattr(queue, name)(*args)) == getattr(model, name)(*args)
+
+    def take(count: int) -> None:
+        jobs = run(lambda queue: queue.take_many(count)) if model.waiting() else []
+        assert [(job.id, job.attempt) for job in jobs] == model.take_many(count)
+
+    def has_gaps() -> bool:
+        return run(lambda queue: bool(queue.gap_ends or queue.ids_in_gaps))
+
+    def draw_job() -> tuple[int, int]:
+        id = rng.choice([rng.randint(0, model.last + 1), *model.new[-12:]])
+        return id, model.attempts.get(id, 0) if rng.random() < 0.9 else 1
+
+    for level in (CANCELLED_RANGES - 1, CANCELLED_RANGES):
+        run.store.agree(Agreement(level))
+        model.keeps_new_jobs, had_gaps = level == CANCELLED_RANGES, False
+        for _ in range(300):
+            match rng.randrange(6):
+                case 0:
+                    compare("put_many", [body] * rng.randint(1, 14), 1000)
+                case 1:
+                    take(rng.randint(1, 6))
+                case 2:
+                    compare("give_back", rng.randint(0, model.last), 1)
+                case 3:
+                    compare("done_many", [draw_job() for _ in range(4)])
+                case _:
+                    compare("done", *draw_job())
+            compare("waiting")
+            had_gaps |= has_gaps()
+        assert had_gaps == model.keeps_new_jobs, "a leader of release 0.12 cannot pass a gap"
+    take(JOBS_MAX)
+    compare("waiting")
+    assert not has_gaps()
+
+
+@pytest.mark.parametrize("order", ["rising", "falling", "shuffled"])
+def test_cancelled_jobs_add_no_work_to_later_calls(order: str) -> None:
+    def work(count: int) -> list[int]:
+        """Cancel all jobs but the first and the last, and count the lines of three calls."""
+        run, ids = Bench(Queue).migrate(), [*range(2, count)]
+        if order == "falling":
+            ids.reverse()
+        elif order == "shuffled":
+            random.Random(1).shuffle(ids)
+        run(lambda queue: queue.put_many(["a"] * count))
+        run(lambda queue: queue.done_many([(id, 0) for id in ids[:-1]]))
+        answers: list[Any] = []
+        lines = [
+            lines_run(lambda call=call: answers.append(run(call)))
+            for call in (
+                lambda queue: queue.done(ids[-1], 0),
+                lambda queue: (queue.waiting(), len(queue.again), len(queue.gap_ends)),
+                lambda queue: [queue.take().id, queue.take().id],
+            )
+        ]
+        assert answers == [True, (2, 0, 2), [1, count]]
+        return lines
+
+    assert all(large < 2 * small for small, large in zip(work(10), work(2000), strict=True))

@@ -130,6 +130,17 @@ def test_counters_rise_by_the_catalog_or_else_by_the_classes(tmp_path, was_used,
         assert calls[Lookalike].set() == 2
 
 
+def test_a_restored_queue_skips_its_cancelled_jobs(tmp_path: Path) -> None:
+    with closing(Cluster(*MACHINES, nodes=1)) as cluster:
+        cluster[Mail].put_many([*"abcdef"])
+        assert all(cluster[Mail].done_many([(2, 0), (3, 0), (6, 0)]))
+        cluster.node.checkpoint(str(tmp_path / "backup"))
+    with restored(tmp_path) as calls:
+        assert calls[Mail].waiting() == 3
+        new = calls[Mail].put("g")
+        assert [job.id for job in calls[Mail].take_many(9)] == [1, 4, 5, new]
+
+
 def test_the_restored_state_keeps_its_meaning(tmp_path: Path) -> None:
     with started(tmp_path, *MACHINES) as node:
         for name in "abc":

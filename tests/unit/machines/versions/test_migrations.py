@@ -241,9 +241,11 @@ def test_the_bodies_of_a_typed_queue_are_converted() -> None:
             return TypedJob(old.id, Letter(to=[old.body.to]), old.attempts, old.attempt)
 
     with Cluster(OldMail) as cluster:
-        cluster[OldMail].put(OldLetter("ann"))
+        cluster[OldMail].put_many([OldLetter(name) for name in ("ann", "bob", "cy")])
+        assert cluster[OldMail].done(2, 0)  # the gap in the ids must survive too
         cluster.upgrade(Mail)
-        assert cluster[Mail].take().body == Letter(["ann"])
+        assert cluster[Mail].waiting() == 2
+        assert [job.body for job in cluster[Mail].take_many(3)] == [Letter(["ann"]), Letter(["cy"])]
 
 
 def test_a_migration_that_adds_a_required_field_is_also_told_of_converters() -> None:
