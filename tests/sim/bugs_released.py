@@ -72,7 +72,7 @@ RELEASED: Final[list[Bug]] = [
         "a machine's write may change the leader's `node.data`",
         (
             "machines._execution.executor:MachineExecutor._compute",
-            "transaction.tracker.begin_machine_write(copied)",
+            "self._begin_write(copied)",
             "pass",
         ),
         seeds=10,

@@ -211,7 +211,7 @@ class ScriptedNode:
             outcome=SimpleNamespace(log=[], add_failure=self.noted("failure")),
             databases=SimpleNamespace(
                 attach_once=lambda once: None,
-                enter=lambda _: SimpleNamespace(data={}),
+                enter=lambda _: SimpleNamespace(data={}, deadlines=None),
                 first_keys={},
             ),
             begin=self.noted("begin"),

@@ -181,7 +181,7 @@ class Tickets(Machine):
 
 @pytest.mark.from_source
 def test_a_leader_proposes_nothing_after_its_pipeline_has_failed(monkeypatch):
-    def fail(progress, is_change_set):
+    def fail(entry):
         monkeypatch.undo()
         driver.run_soon()  # as when another batch arrives before the node has stopped
         raise MemoryError

@@ -295,6 +295,7 @@ class Server(Replica):
             _dispatch_table=quiet,
             proposer=self.proposer,
             read_queue=quiet,
+            reader=quiet,
             output=OutputStage(loop),
         )
         self.log = made_of(
