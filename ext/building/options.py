@@ -23,11 +23,14 @@ COMMON_HEADER = "ext/include/old_glibc.h"  # the compiler puts it in front of ev
 MYPYC_SHORTCUTS = "ext/include/list_items.h"
 MYPYC_HEADERS = "build/pyraft_fast/_native"
 # Code that was Python mostly calls the interpreter. These passes of GCC find little to improve in
-# it, and take a third of its compile time.
+# it, and take two fifths of its compile time.
 SLOW_PASSES = (
-    "crossjumping", "dse", "expensive-optimizations", "forward-propagate", "gcse",
-    "rerun-cse-after-loop", "schedule-insns2", "thread-jumps", "tree-loop-optimize", "tree-pta",
-    "tree-vectorize", "tree-vrp",
+    "branch-count-reg", "compare-elim", "crossjumping", "dse", "expensive-optimizations",
+    "forward-propagate", "gcse", "if-conversion", "if-conversion2", "ipa-profile", "ipa-pure-const",
+    "ipa-reference", "move-loop-invariants", "rerun-cse-after-loop", "schedule-insns2",
+    "split-wide-types", "ssa-backprop", "ssa-phiopt", "thread-jumps", "tree-bit-ccp", "tree-ch",
+    "tree-dse", "tree-loop-optimize", "tree-pta", "tree-reassoc", "tree-sink", "tree-slsr",
+    "tree-sra", "tree-vectorize", "tree-vrp",
 )  # fmt: skip
 # Hot code is worth a longer build. Its two passes remove repeated tests of a tag or an error flag.
 HOT_FLAGS = {

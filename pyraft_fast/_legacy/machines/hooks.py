@@ -8,7 +8,7 @@ from copy import deepcopy
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from uuid import UUID
 
 from pyraft_fast._native._records import new_object
@@ -17,7 +17,7 @@ from pyraft_fast.machines._values.notices import warn_underived
 from pyraft_fast.machines._values.pydantic_internals import PRIVATE
 
 # As in `deepcopy`: the copies by the ids of their originals, and the originals under its own id.
-Memo: TypeAlias = dict[int, Any]
+type Memo = dict[int, Any]
 IMMUTABLE: Final = frozenset(
     {str, int, float, bool, bytes, type(None), date, datetime, time, timedelta, Decimal, UUID}
 )
@@ -73,7 +73,7 @@ def _copied(value: Any, memo: Memo, depth: int) -> Any:
     kind: Any = type(value)
     if kind in IMMUTABLE:
         return value
-    if depth == 0 or id(value) in memo:  # compiled code must not recurse without a bound
+    if depth == 0 or id(value) in memo:
         return deepcopy(value, memo)
     duplicate: Any
     if kind is list:
