@@ -169,13 +169,21 @@ cpdef uint32_t arguments_crc(words) except? 0:
         drop(&out)
 
 
+cdef extern from "Python.h":
+    bint PyObject_IS_GC(object value)
+
+
 cpdef int untrack(container) except -1:
-    """Keep the garbage collector from visiting a list or dict that can be part of no cycle.
+    """Keep the garbage collector from visiting an object that can be part of no cycle.
 
     Thousands of calls may be in flight. If their containers survived a collection, they would count
     towards a full one, which stops the program for tens of milliseconds.
     """
-    return hide_from_collector(container)
+    if type(container) is dict:
+        return hide_from_collector(container)
+    if PyObject_IS_GC(container):
+        PyObject_GC_UnTrack(<void*> container)
+    return 0
 
 
 def unpackb(buffer, int raw_depth=NO_DEPTH, bint is_stored=False, /):

@@ -8,8 +8,6 @@ cdef object integer, positive
 
 
 @cython.final
-@cython.no_gc
-@cython.freelist(64)
 cdef class NumberedWrite:
     cdef readonly str session
     cdef readonly object number, until_ms, command_hash

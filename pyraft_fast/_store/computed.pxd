@@ -10,7 +10,6 @@ cdef object packb
 
 
 @cython.final
-@cython.no_gc
 cdef class ResultHeader:
     cdef readonly bytes id, base, results, moments
     cdef readonly unsigned long long term, since_ms, until_ms, changing, parts, moment_us

@@ -11,17 +11,12 @@ cdef object packb, PackedAnswer
 
 
 @cython.final
-@cython.no_gc
-@cython.freelist(64)
 cdef class StoreChange:
     cdef readonly object store_name, removed
     cdef readonly dict items, deadlines
     cdef readonly bint is_cleared
 
 
-# Thousands of results may be in flight, and the garbage collector need not visit them. An error may
-# lead back to its result, but the pipeline lets go of that when it ends or its node stops.
-@cython.no_gc
 cdef class LoggedResult:
     cdef readonly bint is_error, is_wait
     cdef readonly object packed
@@ -34,7 +29,6 @@ cdef class LoggedResult:
 
 
 @cython.final
-@cython.no_gc
 cdef class Result(LoggedResult):
     cdef readonly bytes data
     cdef readonly list changes

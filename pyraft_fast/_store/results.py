@@ -167,6 +167,7 @@ def _result(
 
     untrack(changes)
     for change in changes:
+        untrack(change)
         untrack(change.items)
 
     result = Result.__new__(Result)
@@ -174,6 +175,8 @@ def _result(
     result.changes = changes
     result.answer = answer
     result.fill(kind, packed, deltas if is_exact else unpack_result(result.data).deltas)
+    if not result.is_error:  # a traceback may lead back to it
+        untrack(result)
     return result
 
 

@@ -15,8 +15,6 @@ cdef object packb
 
 
 @cython.final
-@cython.no_gc
-@cython.freelist(8)
 cdef class BatchId:
     cdef readonly object incarnation
     cdef readonly unsigned long long start, number
@@ -26,7 +24,6 @@ cdef class BatchId:
 
 
 @cython.final
-@cython.no_gc
 cdef class Proposal:
     cdef readonly BatchId name
     cdef readonly Py_ssize_t count

@@ -2,6 +2,7 @@ cimport cython
 
 from pyraft_fast._commands.envelope cimport inner_command, inner_name, is_wrapped
 from pyraft_fast._commands.machine_call cimport machine_call, trace_of
+from pyraft_fast._native._entry cimport untrack
 
 cdef Py_ssize_t BATCH_CALLS_MAX
 cdef long long SYSTEM_TARGET
@@ -11,8 +12,6 @@ cpdef str name_of(spelling)
 
 
 @cython.final
-@cython.no_gc
-@cython.freelist(64)
 cdef class BatchedCall:
     cdef readonly str name
     cdef readonly object words, envelope

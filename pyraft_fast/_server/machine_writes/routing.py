@@ -20,6 +20,7 @@ from typing import Any, Final
 from pyraft_fast._commands.envelope import inner_command, inner_name, is_wrapped
 from pyraft_fast._commands.machine_call import BATCH, machine_call, trace_of
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
+from pyraft_fast._native._entry import untrack
 from pyraft_fast._store.agreement import AGREE, unpinned
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.watches import EXEC
@@ -69,6 +70,7 @@ def _batched_call(words: list[Any], envelope: list[Any] | None, position: int) -
     call.words = words
     call.envelope = envelope
     call.position = position
+    untrack(call)
     return call
 
 

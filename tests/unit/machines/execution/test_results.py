@@ -1,5 +1,6 @@
 """The leader stores a result from its own objects, which must equal those in the result's bytes."""
 
+import gc
 from enum import IntEnum, StrEnum
 
 import pytest
@@ -64,3 +65,9 @@ def test_a_change_set_keeps_results_of_any_size_and_calls_without_one(size):
     (nothing, logged), logged_numbers = unpack_change_set(pack_change_set([None, result], numbers))
     assert (nothing, logged.value(), logged_numbers) == (None, -33, numbers)
     assert result.deltas is made and described(logged) == described(result)
+
+
+def test_the_garbage_collector_does_not_visit_a_result_in_flight():
+    change = store_change("shop.items", {"a": 1}, {}, ())
+    result = answer_result(7, [change], [change])
+    assert not any(map(gc.is_tracked, [result, result.changes, change, change.items]))
