@@ -91,8 +91,9 @@ class ResultHeader:
     def encode(self) -> bytes:
         """Encode the header as the first command of an entry's payload."""
         out = new_writer(packb, False)
-        has_moments = bool(self.moment_us or self.moments)  # most entries have none
-        out.begin_array(13 if has_moments else 11)
+        # Older levels do not have the last two words, so those are left out if they are empty.
+        word_count = 13 if self.moments else 12 if self.moment_us else 11
+        out.begin_array(word_count)
         out.put_encoded(SIGNATURE)
         out.put(self.id)
         out.put(self.base)
@@ -109,8 +110,9 @@ class ResultHeader:
             out.put_number(start)
             out.put_number(number)
             out.put_number(count)
-        if has_moments:
+        if word_count > 11:
             out.put_number(self.moment_us)
+        if word_count > 12:
             out.put(self.moments)
         return out.finish()
 

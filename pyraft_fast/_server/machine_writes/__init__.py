@@ -9,8 +9,8 @@ upgrade, and the nodes would end up with different data.
 
 So the leader runs the call first, without storing anything. It logs the call's *result*: the items
 that changed, and the answer or exception. Every node, the leader too, stores the changes only when
-it applies the committed entry. The leader recognizes the entry by its bytes, and so need not decode
-it. The caller's own node then replies.
+it applies the committed entry. The leader recognizes the entry by its bytes, and so usually need
+not decode it. The caller's own node then replies.
 
     caller's node           leader                              every node
     batch ── routing ─────► pipeline and driver ──► Raft log ─► apply ─► reply

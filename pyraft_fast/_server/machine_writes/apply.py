@@ -8,8 +8,9 @@ An entry has one of two forms:
 
 - A *change set* has nothing but calls, and its results hold all that a node needs. So only a
   caller's own node decodes the commands. The leader decodes nothing: it still has the `ChangeSet`
-  from which it has made the entry's bytes, and judges that like any other. Batches of several nodes
-  may share the entry, and count together or not at all.
+  from which it has made the entry's bytes, and judges that like any other. It keeps none if the
+  results go in parts or a call waits. Batches of several nodes may share the entry, and count
+  together or not at all.
 - A *mixed* entry may have other commands too, such as a SET between two calls. The applier runs
   those as usual, and asks `answer` when it comes to a call.
 

@@ -67,9 +67,9 @@ cdef class MachineWriteDriver:
         is_resumed=bint, is_rollout=bint, now_ms=cython.longlong, log_ms=cython.longlong,
         now=double
     )
-    cdef double _execute(self, PendingEntry entry, double began) except? -1
-    @cython.locals(now=double)
-    cdef double _run_guarded(self, PendingEntry entry, bint is_resumed, double began) except? -1
+    cdef double _execute(self, PendingEntry entry) except? -1
+    @cython.locals(began=double, now=double)
+    cdef double _run_guarded(self, PendingEntry entry, bint is_resumed) except? -1
     @cython.locals(
         supervisor=CallSupervisor, call=BatchedCall, index=Py_ssize_t, now=double,
         began_ns=cython.longlong, until_ms=cython.longlong, reserved_us=cython.longlong,

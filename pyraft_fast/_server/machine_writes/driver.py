@@ -208,7 +208,7 @@ class MachineWriteDriver:
         # First go on with the entry that the last slice left unfinished.
         newest = pipeline.newest()
         if newest is not None and newest.is_executing():
-            now = self._execute(newest, now)
+            now = self._execute(newest)
         elif newest is not None and newest.is_in_parts():
             self._send_part(newest)
 
@@ -257,7 +257,7 @@ class MachineWriteDriver:
         entry = pipeline.entry_to_join(batch, is_rollout) if node is THIS_NODE else None
         if entry is not None:
             entry.join(batch)
-            self._execute(entry, now)
+            self._execute(entry)
             return True
 
         self._seal_open_entry(now)
@@ -272,7 +272,7 @@ class MachineWriteDriver:
         elif batch.calls and batch.has_room_for_header():
             base = pipeline.next_base(self._applier.results.state_id())
             entry.begin(base, self._applier.term, now)
-            self._execute(entry, now)
+            self._execute(entry)
         else:
             entry.seal_unchanged()  # any calls in it will get TRYAGAIN
             self._propose(entry)
@@ -291,10 +291,10 @@ class MachineWriteDriver:
 
     # Running calls
 
-    def _execute(self, entry: PendingEntry, began: float) -> float:
+    def _execute(self, entry: PendingEntry) -> float:
         """Run an entry's calls for a time slice. After the last one, seal it or leave it open.
 
-        It takes and returns the time on the monotonic clock.
+        It returns the time on the monotonic clock.
         """
         is_resumed = entry.is_mid_batch()
         now_ms = self._reader.read_queue.clock_ms
@@ -305,7 +305,7 @@ class MachineWriteDriver:
 
         before_ms = self._reader.enter_time(entry.now_ms)
         try:
-            now = self._run_guarded(entry, is_resumed, began)
+            now = self._run_guarded(entry, is_resumed)
         finally:
             self._reader.leave_time(before_ms)
 
@@ -317,9 +317,10 @@ class MachineWriteDriver:
             self._seal(entry, now)
         return now
 
-    def _run_guarded(self, entry: PendingEntry, is_resumed: bool, began: float) -> float:
+    def _run_guarded(self, entry: PendingEntry, is_resumed: bool) -> float:
         """Run calls under the time limit, and on top of the changes in flight."""
         self._running = entry
+        began = self._monotonic()  # the wait for the data lock must not count against a call
         self._supervisor.begin(is_resumed, began)
         self._executor.begin(self._pipeline.changes_seen_by(entry))
         if entry.first.newer_nid:

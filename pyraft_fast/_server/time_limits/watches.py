@@ -159,7 +159,8 @@ class WriteWatch(Watch):
         Watch.__init__(self)
         # While a write ignores its interruption, this says why the node is of no use.
         self.hung = ""
-        self._leases = host.store.databases.enter(ttl_pause.TABLES).data  # see `has_leases` there
+        # This has items once any `Leases` table has had a TTL.
+        self._leases = host.store.databases.enter(ttl_pause.TABLES).data
         self._link = link
         self._acquire = self.lock.acquire
         self._release = self.lock.release

@@ -1,7 +1,8 @@
 """Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
 
     write       adds a command to the open batch, and schedules `end_turn`
-    end_turn    closes that batch, and numbers and sends as many as `flow` has room for
+    end_turn    closes that batch, and numbers and sends as many as `flow` has room for;
+                on the leader, it then runs their calls to machines
     applied     is called by the applier when a batch comes back, and hands over its ops
     sweep       answers the clients of batches that have not come back in time
 
@@ -164,7 +165,7 @@ class Proposer:
     def attach_pipeline(
         self, send: Callable[[int, SentBatch], bool], run: Callable[[], None]
     ) -> None:
-        """Take the way to the leader's pipeline, which is built later than the proposer.
+        """Connect the proposer to the leader's pipeline, which is built later.
 
         `send` takes the session's start number and a batch, and returns whether the pipeline is on
         this node. If so, `run` is called at the end of the turn, when the program's code may run.

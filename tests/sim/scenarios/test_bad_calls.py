@@ -7,10 +7,11 @@ import pytest
 from pydantic import AfterValidator
 
 from pyraft_fast import Leases, Machine, Timers, read, write
+from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.time_limits.leader_watch import BUSY
 from pyraft_fast._server.time_limits.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast._server.time_limits.trials import CHILDREN_MAX
-from pyraft_fast._server.time_limits.watches import BUSY_SECONDS
+from pyraft_fast._server.time_limits.watches import BUSY_SECONDS, WriteWatch
 from pyraft_fast.machines._classes.timer_table import TimerTable
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process
@@ -330,6 +331,25 @@ def test_a_call_that_keeps_the_gil_is_named_although_nobody_repeats_it(cluster, 
     cluster.run(2.5)
     assert f"photos.shrink has run for 1 s on node {leader.nid}" in follower.log
     assert capsys.readouterr().err.count("is stuck in photos.shrink") == 1
+
+
+@pytest.mark.from_source
+def test_the_wait_for_the_data_lock_does_not_count_against_a_call(cluster, monkeypatch):
+    enter_time, call_began, used_seconds = Reader.enter_time, WriteWatch.call_began, []
+
+    def enter_late(reader, now_ms):
+        process().take_time(0.2)  # as when a thread of the program holds the lock
+        return enter_time(reader, now_ms)
+
+    def note_time(watch, command):
+        used_seconds.append(watch.sample(watch._monotonic())[1])
+        call_began(watch, command)
+
+    client = cluster.client(cluster.leader())
+    monkeypatch.setattr(Reader, "enter_time", enter_late)
+    monkeypatch.setattr(WriteWatch, "call_began", note_time)
+    assert client.call("photos.shrink", "fine") == 1
+    assert max(used_seconds) < 0.1
 
 
 def test_an_innocent_call_passes_once_and_is_trusted_again(cluster):

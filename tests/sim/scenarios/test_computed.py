@@ -10,7 +10,7 @@ import pytest
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast._base.limits import RECORD_BYTES_MAX
-from pyraft_fast._native._entry import header
+from pyraft_fast._native._entry import decode_commands, header
 from pyraft_fast._server.machine_writes import entry as pending_entry
 from pyraft_fast._server.machine_writes import pipeline
 from pyraft_fast._store.computed import ResultHeader
@@ -397,6 +397,14 @@ def test_results_do_not_count_without_all_their_parts(cluster: Cluster) -> None:
     fields = b"id", results.state_id(), head.term
     assert results.is_valid(ResultHeader(*fields), head)
     assert not results.is_valid(ResultHeader(*fields, parts=1), head)
+
+
+@pytest.mark.parametrize(
+    ("moments", "words"), [({}, []), ({"moment_us": 5}, [5]), ({"moments": b"m"}, [0, b"m"])]
+)
+def test_a_header_ends_without_empty_moments(moments: dict[str, Any], words: list[Any]) -> None:
+    [(_, command)] = decode_commands(ResultHeader(b"id", b"base", 1, **moments).encode(), 1)
+    assert command[9:] == [[], *words]
 
 
 def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Cluster) -> None:
