@@ -166,6 +166,8 @@ class ClusterState:
         self.context = parsed.context  # for TLS; None without
         self.given = parsed.members  # the addresses that the program has passed in
         self.members = self.given  # those, plus the ones that handshakes reveal
+        self._members_of: KnownCluster | None = None  # the cluster that has revealed them
+        self._unlisted_since: dict[Address, float] = {}  # those that the last handshake left out
         self._has_warned = False  # that the user may not list the members
         self.current = self.given[0]  # the member to send to
         self.leader = KnownLeader()
@@ -316,7 +318,7 @@ class ClusterState:
             group_of_node = self.map.learn(replies[MEMBERS_REPLY])
             is_right_group = self.number is not None and group_of_node == self.number
         else:
-            self._learn_members(replies[MEMBERS_REPLY])
+            self._learn_members(replies[MEMBERS_REPLY], received)
 
         # If this address leads to another cluster one day, `_binding` asks what became of the node.
         if member in self.given and (node := self.identity_in(replies)):
@@ -378,7 +380,7 @@ class ClusterState:
                 continue  # the user lacks that permission, and gets plain errors
             raise failure_of(reply, self.failures)
 
-    def _learn_members(self, reply: Any) -> None:
+    def _learn_members(self, reply: Any, now: float) -> None:
         found = _members_in(reply)
 
         # If we use TLS and no announced port is among the given ones, we take them for ports
@@ -386,8 +388,19 @@ class ClusterState:
         if self.context is not None and not self._ports(found) & self._ports(self.given):
             found = []
 
+        # Just after an election, a node lists only those that it has heard from. So we forget a
+        # member only if it stays unlisted for a while, or the client has changed clusters.
+        unlisted = {}
+        if self._members_of is self.binding.cluster:
+            for member in self.members:
+                since = self._unlisted_since.get(member, now)
+                if member not in found and now < since + REFRESH_SECONDS:
+                    unlisted[member] = since
+        self._members_of = self.binding.cluster
+        self._unlisted_since = unlisted
+
         # Keep the given addresses: the announced ones may only work inside the cluster's network.
-        self.members = list(dict.fromkeys([*self.given, *found]))
+        self.members = list(dict.fromkeys([*self.given, *found, *unlisted]))
 
     def _leader_in(self, reply: Any) -> Address | None:
         """The leader's address, from the members that a handshake has just taught us."""

@@ -8,7 +8,7 @@ from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._calling.operation import CommandKind, kind_of
 from pyraft_fast._config.address import Address
 from pyraft_fast.client._leader import AVOID_SECONDS, AVOID_SECONDS_MAX, LEADER_WAIT_SECONDS
-from pyraft_fast.client._rules import ClusterOperation, ClusterState
+from pyraft_fast.client._rules import REFRESH_SECONDS, ClusterOperation, ClusterState
 from pyraft_fast.errors import NoPerm, ReplyError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
 from tests.unit.machines.orders import SoldOut, Stock
@@ -55,6 +55,18 @@ def test_only_writes_of_machines_that_cannot_block_go_to_the_leader() -> None:
     assert routed(state).member == TWO
     for kind in (READ, kind_of(Stock, METHODS["take_one"]), CommandKind(is_write=True)):
         assert routed(state, kind).member == ONE
+
+
+def test_a_member_is_forgotten_only_if_it_stays_unlisted() -> None:
+    alone = [[0, 16383, [*ONE, node_id(str(ONE)), {}]]]  # as a new leader answers
+    state = greet(ClusterState(str(ONE)))
+    for now in (1000.0, 2000.0):
+        assert greet(state, members=alone, now=now).members == MEMBERS
+        assert greet(state, members=alone, now=now + 1).members == MEMBERS
+        greet(state, now=now + 2)
+
+    greet(state, members=alone, now=3000.0)
+    assert greet(state, members=alone, now=3000.0 + REFRESH_SECONDS).members == [ONE]
 
 
 def test_a_client_of_the_leader_needs_no_second_connection() -> None:
