@@ -202,7 +202,7 @@ class ScriptedNode:
         self.on_hold: deque[Any] = deque()
         store = SimpleNamespace(
             channels=Channels(),
-            tracker=SimpleNamespace(),
+            tracker=SimpleNamespace(listeners=SimpleNamespace(touch=None)),
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id), on_expired={}),
             data={},
             get_raw={}.get,
@@ -245,7 +245,7 @@ class ScriptedNode:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={},
-            waits=SimpleNamespace(waiters={}, awaited={}),
+            waits=SimpleNamespace(waiters={}, awaited={}, starting=()),
             find=self.find,
             logged={},
             noted={},

@@ -172,6 +172,7 @@ class Chief(Driver):
             asked=idle,
             show=idle,
             turn=idle,
+            take=idle,
             submit=idle,
             is_gathering=False,
             want=idle,
@@ -208,7 +209,7 @@ class Chief(Driver):
         )
         self._turn_callback = self._turn
         self._host = self.disk = self._server = quiet
-        self._notice = self._ticks = self.clock = self._silence = quiet
+        self._notice = self._notes = self._ticks = self.clock = self._silence = quiet
         self.callers = {}
         self._serving = process.parent
         self.publisher = process.publisher
