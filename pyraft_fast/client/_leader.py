@@ -37,7 +37,7 @@ CURRENT_LEVELS: Final = (LINEARIZABLE, LEASE)  # these see every acknowledged wr
 
 
 class KnownLeader:
-    """What a client knows of one group's leader. Threads may share it."""
+    """A client's knowledge of one group's leader. Threads may share it."""
 
     def __init__(self) -> None:
         self.address: Address | None = None  # None while writes must go to the current member

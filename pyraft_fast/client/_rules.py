@@ -78,7 +78,7 @@ DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]  # errors bring cla
 PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # the connection will carry packed calls
 GROUPS: Final = ["RAFT.GROUPS"]
 
-# What a connection carries: ordinary commands, calls to machines, or their writes to the leader.
+# A connection carries ordinary commands, calls to machines, or their writes to the leader.
 type Lane = Literal["commands", "calls", "leader"]
 COMMANDS: Final = "commands"
 CALLS: Final = "calls"

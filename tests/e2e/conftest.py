@@ -7,8 +7,16 @@ from typing import Any
 import pytest
 
 from tests.conftest import ROUND
-from tests.e2e.cluster import PATIENT, Cluster, Node, cluster
+from tests.e2e.cluster import PATIENT, ROOT, Cluster, Node, cluster
 from tests.e2e.scene import Judged, Verdict
+
+SHOP = """
+import sys
+sys.path.insert(0, {root!r})
+from pyraft_fast import raft
+from tests.unit.machines.orders import Orders, Stock
+raise SystemExit(raft.make_default_node(machines=[Orders, Stock]).run())
+"""
 
 
 @pytest.fixture
@@ -60,3 +68,13 @@ def judged(request: pytest.FixtureRequest) -> Judged:
         assert verdict.operations > 50
 
     return judge
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Cluster]:
+    """Three nodes that run a program with typed machines."""
+    program = tmp_path / "shop.py"
+    program.write_text(SHOP.format(root=str(ROOT)))
+    with cluster(tmp_path, 3, program=[str(program)]) as made:
+        made.wait_listed()
+        yield made

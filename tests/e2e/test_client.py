@@ -5,8 +5,7 @@ import contextlib
 import random
 import threading
 import time
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -14,30 +13,13 @@ import redis
 
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import RaftException, Uncertain
-from tests.e2e.cluster import ROOT, Cluster, Node, cluster, eventually, moment
+from tests.e2e.cluster import Cluster, Node, eventually, moment
 from tests.e2e.faults import stopped
 from tests.support.samples import THINK_SECONDS, sample
 from tests.unit.client.ways import WAYS
 from tests.unit.machines.orders import Orders, SoldOut, Stock
 
-PROGRAM = """
-import sys
-sys.path.insert(0, {root!r})
-from pyraft_fast import raft
-from tests.unit.machines.orders import Orders, Stock
-raise SystemExit(raft.make_default_node(machines=[Orders, Stock]).run())
-"""
 PATIENCE: dict[str, Any] = {"timeout": 120, "silence": 3}  # the machine may be busy
-
-
-@pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes that run a program with typed machines."""
-    program = tmp_path / "shop.py"
-    program.write_text(PROGRAM.format(root=str(ROOT)))
-    with cluster(tmp_path, 3, program=[str(program)]) as made:
-        made.wait_listed()
-        yield made
 
 
 def killed(node: Node) -> None:

@@ -1,37 +1,18 @@
 """A client of a follower sends machines' writes to the leader, and does without it if it must."""
 
 import socket
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pyraft_fast._config.address import Address
 from pyraft_fast.client import _rules as rules
-from tests.e2e.cluster import ROOT, Cluster, Node, cluster, eventually
+from tests.e2e.cluster import Cluster, Node, eventually
 from tests.e2e.faults import stopped
 from tests.unit.client.ways import WAYS
 from tests.unit.machines.orders import Stock
 
-PROGRAM = """
-import sys
-sys.path.insert(0, {root!r})
-from pyraft_fast import raft
-from tests.unit.machines.orders import Stock
-raise SystemExit(raft.make_default_node(machines=[Stock]).run())
-"""
-
 pytestmark = pytest.mark.parametrize("way", WAYS)
-
-
-@pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Cluster]:
-    program = tmp_path / "shop.py"
-    program.write_text(PROGRAM.format(root=str(ROOT)))
-    with cluster(tmp_path, 3, program=[str(program)]) as made:
-        made.wait_listed()
-        yield made
 
 
 @pytest.fixture(autouse=True)

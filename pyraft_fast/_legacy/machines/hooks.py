@@ -5,22 +5,17 @@ import operator
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable
 from copy import deepcopy
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final
-from uuid import UUID
 
 from pyraft_fast._native._records import new_object
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.notices import warn_underived
 from pyraft_fast.machines._values.pydantic_internals import PRIVATE
+from pyraft_fast.machines._values.validation import IMMUTABLE
 
 # As in `deepcopy`: the copies by the ids of their originals, and the originals under its own id.
 type Memo = dict[int, Any]
-IMMUTABLE: Final = frozenset(
-    {str, int, float, bool, bytes, type(None), date, datetime, time, timedelta, Decimal, UUID}
-)
 DERIVED_DEPTH_MAX: Final = 5  # containers around a reference to a field; this also ends cycles
 
 

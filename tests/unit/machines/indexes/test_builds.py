@@ -1,4 +1,4 @@
-"""What a node derives from a table is complete, whatever the log changes while it is built.
+"""A node builds complete indexes and sums of a table, whatever the log changes meanwhile.
 
 A leader makes random writes. A follower stores them before, between and after the steps of its
 work. The oracle is a loop over the follower's table.
