@@ -69,6 +69,7 @@ nav:
       - operations.md
       - sizing.md
       - backup.md
+      - sql.md
       - security.md
       - monitoring.md
       - troubleshooting.md
