@@ -15,11 +15,12 @@ syntax trees, and collect the source that can affect one handler. We say that th
 Where names do not tell what a handler uses, as with `getattr(plan, name)`, all source counts that
 it might use. That is a *guess*, and the user gets a warning that names it.
 
-    handlers.py       the entry point, `source_of`: from a callable to its syntax trees
+    handlers.py       the entry points, `source_of` and `uses_heapq`: from a callable to its trees
     dependencies.py   the rules for what counts, and the search that applies them
     changes.py        recognizes statements that change an object in place
     names.py          follows a name to its definitions and its uses, across modules
     modules.py        reads and indexes the source of one module
+    libraries.py      tells the files of libraries from the program's
     spelling.py       turns a syntax tree into the words that are checksummed
     lazy_imports.py   uses the same search to load the lazy imports that commands need
 
@@ -30,10 +31,12 @@ A second, narrower search finds the code that surely runs, so that a program can
     aliases.py            says which lasting objects, such as the data, an expression stands for
     flow.py               says whether a value in that code can reach the data or the answer
     leftovers.py          finds the values that a handler takes over from earlier calls
-    exact_types.py        finds tests such as `type(value) is list`, which depend on a value's size
+    exact_types.py        finds tests such as `type(value) is list`, which a stored list fails
+    unbound_methods.py    finds changes such as `list.append(jobs, 1)`, which cannot be undone
     determinism.py        the mistakes of write handlers, such as `time.time()`
     machine_flow.py       the same question for a machine, whose data are its fields
     machine_mistakes.py   the mistakes of machines, such as ids from a global counter
+    overrules.py          reads the comment `# raft: allow`, which overrules this search
 
 In this package, a variable called `node` is a node of a syntax tree, and a `Place` is such a node
 with its module. Only names such as `is_node`, `makes_node` and `node_members` mean a `RaftNode`. A

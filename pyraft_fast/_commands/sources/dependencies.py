@@ -78,6 +78,7 @@ ANY_MODULE: Final = {
 }  # fmt: skip
 # The fields of compound statements that decide whether their bodies run, and with which values.
 HEADER_FIELDS: Final = ("test", "target", "iter", "items", "subject", "pattern", "guard", "type")
+ALL_FILES: Final = "all of the program's files"  # a guess
 OWN_CODE: Final = "its own code"  # labels the handler in messages, since its name does not count
 
 
@@ -124,6 +125,7 @@ class Dependencies:
         self._classes: list[Variable] = []  # counted classes whose subclasses do not count yet
         self.has_overlooked = False  # more may count with `Names.is_full`
         self.globals_used: set[tuple[str, str]] = set()  # by module and name, such as "rates.FEE"
+        self.outside_names: set[str] = set()  # those of unknown or libraries' objects, as "floor"
 
     def checksum(self) -> int:
         """Finish the search, and return a checksum of 32 bits. It is never 0 (unknown)."""
@@ -219,7 +221,7 @@ class Dependencies:
     def add_files(self, module: SourceModule) -> None:
         """Count the files of the program that has this module."""
         if self._is_new("files", module):
-            self.guesses.add("all of the program's files")
+            self.guesses.add(ALL_FILES)
             self._add_checksum(self._names.files_checksum(module), "one of the program's files")
 
     def add_words(self, words: Iterable[str], name: str = OWN_CODE) -> int:
@@ -375,6 +377,9 @@ class Dependencies:
         targets = self._names.resolve(module, node)
         if targets and (dotted := _global_name(module, node)):
             self.globals_used.add((module.name, dotted))
+        for target in targets or [name]:
+            if isinstance(target, str):
+                self.outside_names.add(target.rpartition(".")[2])
         if isinstance(node, ast.Attribute) and not targets:
             # We do not know the type of `plan` in `plan.fee`, so any counted class may supply it.
             self._attributes.add(name)

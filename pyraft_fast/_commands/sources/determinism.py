@@ -3,7 +3,7 @@
 `calls` gives the code that the handler runs, and `flow` says whether a value in it matters. This is
 no proof of the opposite: `_server.digests` notices the handlers that differ in other ways.
 
-A read handler can make only one of these mistakes, which is to test a stored value's exact type.
+A read handler can make only the mistakes that ignore the subclass of stored lists.
 """
 
 import ast
@@ -19,6 +19,8 @@ from pyraft_fast._commands.sources.handlers import code_of, names_for
 from pyraft_fast._commands.sources.leftovers import Leftovers
 from pyraft_fast._commands.sources.modules import Place, SourceModule
 from pyraft_fast._commands.sources.names import Names
+from pyraft_fast._commands.sources.overrules import COMMENT, is_overruled
+from pyraft_fast._commands.sources.unbound_methods import unbound_methods
 from pyraft_fast._commands.spec import CommandSpec, Source, declared
 
 SHOWN_MAX: Final = 10  # mistakes in one message
@@ -62,7 +64,12 @@ KEPT: Final = Mistake(
 )
 EXACT_TYPE: Final = Mistake(
     "tests the exact type of a stored value",
-    "A large dict or list comes as a subclass, so use isinstance",
+    "A stored list is an instance of a subclass of list, so use isinstance",
+)
+UNBOUND_METHOD: Final = Mistake(
+    "changes a list through its class",
+    "The node cannot see or undo such a change of a stored list. Call the method on the list "
+    "itself, as in jobs.append(job), or on super() in a subclass",
 )
 
 # The functions of libraries that are a mistake
@@ -145,16 +152,24 @@ def _mistakes_of_read(
     names: Names, functions: tuple[Place, ...], owners: tuple[Place, ...]
 ) -> tuple[str, ...]:
     reached = Reached(names, functions, owners)
-    tests = exact_type_tests(reached, Aliases(names, reached))
-    return described((EXACT_TYPE, place) for place in tests)
+    return described(_mistakes_with_lists(names, reached, Aliases(names, reached)))
+
+
+def _mistakes_with_lists(
+    names: Names, reached: Reached, aliases: Aliases
+) -> Iterator[tuple[Mistake, Place]]:
+    yield from ((EXACT_TYPE, place) for place in exact_type_tests(reached, aliases))
+    yield from ((UNBOUND_METHOD, place) for place in unbound_methods(names, reached, aliases))
 
 
 def described(mistakes: Iterable[tuple[Mistake, Place]]) -> tuple[str, ...]:
-    """A text for each mistake, which goes on after the name of its command."""
+    """A text for each mistake that no comment overrules. It follows the name of its command."""
     texts = (
         f"{mistake.what} in {module.path}, line {getattr(node, 'lineno', 0)}: "
-        f"{ast.unparse(node)[:CODE_CHARS_MAX]}. {mistake.remedy}."
+        f"{ast.unparse(node)[:CODE_CHARS_MAX]}. {mistake.remedy}. "
+        f"If the line is right as it is, end it with the comment '{COMMENT}'."
         for mistake, (module, node) in mistakes
+        if not is_overruled(module, node)
     )
     return tuple(dict.fromkeys(texts))
 
@@ -169,8 +184,7 @@ class _Search:
         leftovers = Leftovers(self._names, self._reached, self._flow)
         yield from ((KEPT, place) for place in leftovers.kept())
         yield from ((VARIABLE, place) for place in leftovers.counters())
-        for place in exact_type_tests(self._reached, self._flow.aliases):
-            yield EXACT_TYPE, place
+        yield from _mistakes_with_lists(self._names, self._reached, self._flow.aliases)
         for module, node in self._reached.nodes:
             if self._assigns_lasting_variable(module, node):
                 if not self._flow.is_in_logger(module, node):

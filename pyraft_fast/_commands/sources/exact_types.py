@@ -1,27 +1,24 @@
-"""Finds the tests of a stored container's exact type, as in `type(node.data["jobs"]) is list`.
+"""Finds the tests of a stored list's exact type, as in `type(node.data["jobs"]) is list`.
 
-A handler gets a large container as a subclass (`ext/checks/_keyspace_tracked.pxi`). So such a test
-would hold for a list of 64 jobs, and silently fail for one of 65.
+A stored list is an instance of a subclass, whose methods record its changes. So such a test would
+silently fail.
 """
 
 import ast
 from collections.abc import Iterator
-from typing import Final
 
 from pyraft_fast._commands.sources.aliases import Aliases
 from pyraft_fast._commands.sources.calls import Reached
 from pyraft_fast._commands.sources.modules import Place
 
-CONTAINERS: Final = ("dict", "list")
-
 
 def exact_type_tests(reached: Reached, aliases: Aliases) -> Iterator[Place]:
-    """Yield the comparisons of a stored value's type with `dict` or `list`."""
+    """Yield the comparisons of a stored value's type with `list`."""
     for module, node in reached.nodes:
         if not isinstance(node, ast.Compare):
             continue
         sides = [node.left, *node.comparators]
-        if not any(map(_names_container, sides)):
+        if not any(map(_names_list, sides)):
             continue
         values = filter(None, map(_value_of_type, sides))
         if any(path.is_stored for value in values for path in aliases.paths(module, value)):
@@ -29,17 +26,17 @@ def exact_type_tests(reached: Reached, aliases: Aliases) -> Iterator[Place]:
 
 
 def _value_of_type(node: ast.expr) -> ast.expr | None:
-    """The `a` in `type(a)` or `a.__class__`."""
+    """The `a` in `type(a)`."""
     match node:
-        case ast.Call(ast.Name("type"), [value]) | ast.Attribute(value, "__class__"):
+        case ast.Call(ast.Name("type"), [value]):
             return value
     return None
 
 
-def _names_container(node: ast.expr) -> bool:
+def _names_list(node: ast.expr) -> bool:
     match node:
         case ast.Name(name):
-            return name in CONTAINERS
+            return name == "list"
         case ast.Tuple(kinds) | ast.List(kinds) | ast.Set(kinds):
-            return any(map(_names_container, kinds))
-    return isinstance(_value_of_type(node), (ast.Dict, ast.List))
+            return any(map(_names_list, kinds))
+    return isinstance(_value_of_type(node), ast.List)

@@ -15,13 +15,28 @@ from itertools import chain
 from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.fingerprint import bare, definitions, first_line, package, unwrapped
-from pyraft_fast._commands.sources.dependencies import Dependencies, TooMuchSource
+from pyraft_fast._commands.fingerprint import (
+    bare,
+    definitions,
+    file_of,
+    first_line,
+    package,
+    unwrapped,
+)
+from pyraft_fast._commands.sources.dependencies import ALL_FILES, Dependencies, TooMuchSource
 from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule
 from pyraft_fast._commands.sources.names import LOADED_EARLY, Names, names_of
 from pyraft_fast._commands.sources.spelling import spell
+from pyraft_fast._commands.spec import CommandSpec, Source, declared
 
 LAYERS_MAX: Final = 100  # wrappers and enclosed functions of one handler
+# These change a list. The module's own name stands for a use such as `getattr(heapq, name)`.
+HEAPQ_NAMES: Final = frozenset(
+    {
+        "heapq", "heapify", "heapify_max", "heappop", "heappop_max", "heappush", "heappush_max",
+        "heappushpop", "heappushpop_max", "heapreplace", "heapreplace_max",
+    }
+)  # fmt: skip
 type ClassPlace = tuple[SourceModule, ast.ClassDef]
 
 
@@ -75,17 +90,8 @@ def code_of(names: Names, handler: object) -> tuple[tuple[Place, ...], tuple[Pla
 
 def globals_used_by(names: Names, code: Iterable[object]) -> set[tuple[str, str]]:
     """The global names that these functions and classes may use, each with its module."""
-    layers = [layer for part in code for layer in _layers(part)]
-    dependencies = Dependencies(names)
-    try:
-        for layer in layers:
-            if type(layer) is FunctionType:
-                for module, node in _definitions(names, layer):
-                    dependencies.add_function(module, node, is_wrapped=False)
-            for module, kind in _classes(names, layer):
-                dependencies.add_owner(module, kind)
-        dependencies.checksum()
-    except TooMuchSource, RecursionError:
+    dependencies = _search(names, [layer for part in code for layer in _layers(part)], False)
+    if dependencies is None:
         return {
             (module.name, name)
             for module in names.imported
@@ -93,6 +99,59 @@ def globals_used_by(names: Names, code: Iterable[object]) -> set[tuple[str, str]
             if scope is module.tree
         }
     return dependencies.globals_used
+
+
+def uses_heapq(spec: CommandSpec) -> bool:
+    """Whether a command is a handler that may change a list with `heapq`, which bypasses its class.
+
+    A miss would leave a change of the data unrecorded. So all versions and the check for no-ops
+    count, and so does any source that cannot be searched.
+    """
+    if spec.source is not Source.HANDLER:
+        return False
+    earlier = () if spec.stated is None else spec.stated.earlier.values()
+    for function in filter(None, [spec.function, spec.noop, *earlier]):
+        used = _outside_names(declared(function).adapts or function)
+        if used is None or not HEAPQ_NAMES.isdisjoint(used):
+            return True
+    return False
+
+
+def _outside_names(handler: Callable[..., object]) -> frozenset[str] | None:
+    """The names that a handler may use from outside its program, such as "floor" for `math.floor`.
+
+    Returns None if some of its source is missing, or cannot be followed.
+    """
+    names, layers = names_for(handler).full, _layers(handler)
+    functions = [layer for layer in layers if type(layer) is FunctionType]
+    if not functions:  # it is compiled
+        is_ours = package(getattr(layers[0], "__module__", None)) == "pyraft_fast"
+        return frozenset() if is_ours else None
+    for function in functions:
+        module = str(function.__globals__.get("__name__"))
+        is_library = file_of(module) and names.module(module) is None
+        if not (is_library or _definitions(names, function)):
+            return None
+    dependencies = _search(names, layers, any(type(layer) is partial for layer in layers))
+    if dependencies is None or ALL_FILES in dependencies.guesses:
+        return None
+    return frozenset(dependencies.outside_names)
+
+
+def _search(names: Names, layers: list[Any], is_wrapped: bool) -> Dependencies | None:
+    """Finish a search from these layers. Returns None if it grows too large."""
+    dependencies = Dependencies(names)
+    try:
+        for layer in layers:
+            if type(layer) is FunctionType:
+                for module, node in _definitions(names, layer):
+                    dependencies.add_function(module, node, is_wrapped)
+            for module, kind in _classes(names, layer):
+                dependencies.add_owner(module, kind)
+        dependencies.checksum()
+    except TooMuchSource, RecursionError:
+        return None
+    return dependencies
 
 
 def _source_in(names: Names, layers: list[Any], declarations: object) -> HandlerSource:

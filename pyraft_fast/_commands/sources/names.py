@@ -25,7 +25,8 @@ from pathlib import Path
 from pkgutil import iter_modules
 from typing import Final
 
-from pyraft_fast._commands.fingerprint import LIBRARY_FOLDERS, package
+from pyraft_fast._commands.fingerprint import file_of, package
+from pyraft_fast._commands.sources.libraries import is_library
 from pyraft_fast._commands.sources.modules import (
     Place,
     SourceModule,
@@ -34,6 +35,7 @@ from pyraft_fast._commands.sources.modules import (
     load,
     path_of,
 )
+from pyraft_fast._commands.sources.overrules import without_overrules
 
 FILES_MAX: Final = 2_000  # `files_checksum` ignores any further files
 NODE_MAKERS: Final = ("RaftNode", "make_default_node")
@@ -87,7 +89,8 @@ class Names:
     def _is_own(self, name: str, path: str) -> bool:
         if not path or package(name) == "pyraft_fast":
             return False
-        if path.startswith(LIBRARY_FOLDERS) or "-packages/" in path:
+        # Stored fingerprints leave out any folder with such a name, and not only site-packages.
+        if "-packages/" in path or is_library(path, file_of(self._home)):
             return package(name) == self._home and self._home not in sys.stdlib_module_names
         return True
 
@@ -117,11 +120,12 @@ class Names:
     def files_checksum(self, module: SourceModule) -> int:
         """Checksum all Python files of a module's outermost package, or else of its folder tree.
 
-        Their text counts as it is, because parsing a large program takes many seconds.
+        Their text counts as it is, because parsing a large program takes many seconds. Libraries
+        may be installed in that folder tree, and do not count.
         """
         # Go up one folder for each dot: shop/tax/eu.py is in "shop.tax", and gives shop/.
         root = Path(module.path).absolute().parents[module.package.count(".")]
-        return _files_checksum(root)
+        return _files_checksum(root, "" if module.package else os.path.abspath(module.path))
 
     def resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
         """Return what a name such as `FEE` or `rates.FEE` refers to. Other expressions give [].
@@ -325,9 +329,15 @@ def _names_of(home: str, module_ids: tuple[int, ...]) -> Names:
 
 
 @lru_cache(maxsize=16)
-def _files_checksum(root: Path) -> int:
-    paths = islice(_python_files(root), FILES_MAX)
-    return sum(zlib.crc32(load("", path).text.encode()) for path in paths)
+def _files_checksum(root: Path, script: str) -> int:
+    """`script` is the program's module in the folder `root`, or "" if `root` is its package."""
+    paths = (
+        path
+        for path in _python_files(root)
+        if not script or os.path.abspath(path) == script or not is_library(path, script)
+    )
+    texts = (without_overrules(load("", path).text) for path in islice(paths, FILES_MAX))
+    return sum(zlib.crc32(text.encode()) for text in texts)
 
 
 def _python_files(root: Path) -> Iterator[str]:

@@ -6,13 +6,14 @@ from textwrap import indent
 
 import pytest
 
-from pyraft_fast._commands.sources.determinism import mistakes_in
+from pyraft_fast._commands.sources.determinism import mistakes_in, mistakes_in_read
 from pyraft_fast.errors import RaftException
 from pyraft_fast.testing import Cluster
 
 PROGRAM = """
 import bisect, contextlib, functools, heapq, itertools, logging, os, random, secrets, sys
-import time, uuid
+import builtins, collections, time, uuid
+from collections import deque
 import datetime as dates
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
@@ -30,6 +31,15 @@ IDS = itertools.count()
 SHARED = random.Random(7)
 SYSTEM = random.SystemRandom()
 STATISTICS, TIMES = {{}}, []
+push = list.append
+ENDS = {{"left": deque.popleft}}
+
+def add_to(jobs, add=list.append):
+    add(jobs, 1)
+
+class Stack(list):
+    def __init__(self):
+        super().__init__()
 
 def stamp():
     return time.strftime("%H:%M")
@@ -209,12 +219,26 @@ def double(number):
 """
 CLOCK, RANDOM, ID = "reads the clock", "draws a random value", "makes a random id"
 SECRET, VARIABLE = "makes a secret", "changes a variable"
-EXACT = "tests the exact type"
-REFUSED = {
+EXACT, UNBOUND = "tests the exact type", "changes a list through its class"
+REFUSED_IN_READS = {
+    "list.append(node.data['jobs'], 1)": UNBOUND,
+    "return [*map(list.pop, node.data.values())]": UNBOUND,
+    "list.__setitem__(words, 0, 1)": UNBOUND,
+    "functools.reduce(list.__iadd__, node.data.values())": UNBOUND,
+    "builtins.list.sort(words)": UNBOUND,
+    "list.__init__(words)": UNBOUND,
+    "deque.append(words, 1)": UNBOUND,
+    "collections.deque.rotate(words)": UNBOUND,
+    "push(words, 1)": UNBOUND,
+    "return ENDS[words[1]](words)": UNBOUND,
+    "add_to(words)": UNBOUND,
+    "jobs = node.data['jobs']\njobs.__class__.clear(jobs)": UNBOUND,
     "return type(node.data['jobs']) is list": EXACT,
-    "value = node.data.get(words[1])\nreturn dict != value.__class__": EXACT,
+    "value = node.data.get(words[1])\nreturn list != type(value)": EXACT,
     "return [type(part) in (dict, list) for part in node.data['k'].values()]": EXACT,
     "return type(node.data['k']['tags']) == type([])": EXACT,
+}
+REFUSED = REFUSED_IN_READS | {
     "node.data['k'] = time.time()": CLOCK,
     "return now()": CLOCK,
     "node.call('set', 'k', datetime.now(UTC).isoformat())": CLOCK,
@@ -289,6 +313,11 @@ REFUSED = {
     "node.data[str(next(IDS))] = 1": VARIABLE,
 }
 ALLOWED = [
+    "return type(node.data['k']) is dict or node.data['k'].__class__ is list",
+    "list = node.data['k']\nlist.append(1)",
+    "deque = collections.deque()\ndeque.append(1)",
+    "list(words).append(1)\nStack().append(1)",
+    "return [*map(list.copy, node.data.values())], list.index(words, 1), dict.pop({}, 1, 2)",
     "return type(node.data['k']) is int or isinstance(node.data['k'], list)",
     "return type(words[1]) is list or type(list(node.data['k'])) is list",
     "with tracer.span('a', attributes={'id': uuid4()}):\n    node.data['k'] = 1",
@@ -378,6 +407,12 @@ def test_a_mistake_is_found(load, body, what):
     assert all(text.startswith(what) for text in found), found
 
 
+@pytest.mark.parametrize(("body", "what"), REFUSED_IN_READS.items())
+def test_a_read_is_refused_for_ignoring_the_subclass_of_stored_lists(load, body, what):
+    (found,) = mistakes_in_read(load(body))
+    assert found.startswith(what)
+
+
 @pytest.mark.parametrize("body", ALLOWED)
 def test_code_that_resembles_a_mistake_is_allowed(load, body):
     assert mistakes_in(load(body)) == ()
@@ -410,12 +445,12 @@ def test_only_writes_are_refused_also_if_they_are_added_later(load):
             cluster.send("stamp")
 
 
-def test_a_read_may_not_test_the_exact_type_of_a_container_either(load):
+def test_a_read_may_not_test_the_exact_type_of_a_list_either(load):
     with Cluster(handlers={"ask": [is_list, "r", 0, 0]}) as cluster:
         cluster.send("rpush", "jobs", *range(100))
         assert cluster.send("ask") == 1
         cluster.handlers["exact"] = [load("return type(node.data['jobs']) is list"), "r", 0, 0]
-        with pytest.raises(RaftException, match=r"'exact' tests the exact type .* isinstance\.$"):
+        with pytest.raises(RaftException, match=r"'exact' tests the exact type .* isinstance\."):
             cluster.send("exact")
 
 

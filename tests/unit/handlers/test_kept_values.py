@@ -300,7 +300,7 @@ def test_a_kept_value_is_refused_at_the_line_that_keeps_it(load, text):
     (found,) = mistakes_in(load(text).handler)
     assert found.startswith("uses a value from node.data that is kept between calls")
     assert f"keeping.py, line {line}: " in found
-    assert found.endswith("fetch it from node.data in each call.")
+    assert "fetch it from node.data in each call." in found
 
 
 @pytest.mark.parametrize("text", ALLOWED.values(), ids=ALLOWED)
