@@ -22,6 +22,7 @@ from pyraft_fast._base import limits
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.bounds import ANSWER_SECONDS
+from pyraft_fast._server.digests.held_replies import HELD_SECONDS_MAX
 from pyraft_fast._server.process.engine import CHILD_STOP_SHARE, STOP_SECONDS
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
@@ -45,6 +46,7 @@ SHAPE: Final = Shape(
     delay=0.0002,
     jitter=0.0001,
     answer_seconds=ANSWER_SECONDS,
+    held_seconds=HELD_SECONDS_MAX,
     chunk_bytes=limits.SNAPSHOT_CHUNK_BYTES,
     read_bytes=64 * limits.KIB,
     late_seconds=0.0001,

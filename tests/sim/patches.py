@@ -23,6 +23,7 @@ from pyraft_fast._raft import replication
 from pyraft_fast._raft.work import RaftConfig
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.features import subscriptions
+from pyraft_fast._server.digests import held_replies
 from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
 from pyraft_fast._server.machine_writes import driver as write_driver
@@ -130,6 +131,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
         (propose, "ANSWER_SECONDS", shape.answer_seconds),
         (reads, "ANSWER_SECONDS", shape.answer_seconds),
         (requests, "ANSWER_SECONDS", shape.answer_seconds),
+        (held_replies, "HELD_SECONDS_MAX", shape.held_seconds),
         (serving_snapshot, "RETRY_SECONDS", 0.5),
         (snapshots, "SNAPSHOT_CHUNK_BYTES", shape.chunk_bytes),
         (storage_snapshot, "SNAPSHOT_CHUNK_BYTES", shape.chunk_bytes),

@@ -60,6 +60,7 @@ class Shape:
     tail_bytes_max: int = TAIL_BYTES_MAX
     snapshot_seconds: float = 0.05  # that writing one may take
     answer_seconds: float = 1.0
+    held_seconds: float = 1.0  # shorter than some pauses, so that held replies are refused
     disk_delay: tuple[float, float] = (0.0002, 0.001)
     late_seconds: float = 0.02  # that a disk thread's report may take, now and then
     clients: int = 3

@@ -332,9 +332,9 @@ class ScriptedNode:
         self.log.append(("look up in the log", target, name))
         return self.dispatch_table.get(name.lower())
 
-    def hold(self, receiver: Any, out: bytearray) -> None:
+    def hold(self, receiver: Any, out: object) -> None:
         if len(self.on_hold) >= ON_HOLD_MAX:
-            receiver.drop_replies(Uncertain("too much is on hold"))
+            receiver.refuse_held(out, "too much is on hold")
         else:
             self.on_hold.append((receiver, out))
 

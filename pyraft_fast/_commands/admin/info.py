@@ -29,7 +29,8 @@ fields are:
 - Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
   read that needed a round counts as linearizable.
 - Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
-  to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
+  to which a majority or all voters agree: digests_agreed, digests_agreed_by_all. digests_late has
+  the ids of the running nodes for which replies are waiting.
 - Repairs: repairs_uncleared (a count), last_repair (a sentence), commands_suspended (names).
 - values_unstorable: where handlers have left values that make snapshots fail, as text.
 - Scripts: scripts_stopped (the names of those that a limit has stopped after they had written).
@@ -451,6 +452,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
         "observers",
         "links_unproven",
         "digests_differing",
+        "digests_late",
         "commands_isolated",
         "commands_refused",
         "commands_suspended",

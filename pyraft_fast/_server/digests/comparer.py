@@ -357,6 +357,16 @@ class DigestComparer:
         others.sort(key=lambda nid: peers[nid].vouched if nid in peers else (0, 0), reverse=True)
         return others[: len(self.voters) // 2 + (self._nid not in self.voters)]
 
+    def awaited_voters(self, index: int) -> list[str]:
+        """The other voters that have neither confirmed this entry, nor are known to differ."""
+        others = [nid for nid in self.voters if nid != self._nid]
+        peers = {nid: self._peers.get(nid) or PeerDigests() for nid in others}
+        return sorted(
+            nid
+            for nid, peer in peers.items()
+            if peer.mode != OFF and not peer.differs and peer.vouched[0] < index
+        )
+
     def agreed_by_all(self) -> int:
         """The highest index up to which every voter is known to have this node's data."""
         return min(

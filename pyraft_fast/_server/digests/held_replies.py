@@ -4,7 +4,9 @@ Suppose a handler stores 80 in entry 50 on this node, and 99 on the others. A re
 the 80, so no client may hear of it: neither in the handler's reply, nor in a read or a message. Any
 later command may depend on it, whatever its keys. So all output waits until entry 50 is confirmed.
 
-Output leaves in order. If it is not confirmed in time, its recipient gets UNCERTAIN instead.
+Output leaves in order. Another node's confirmation can be late, as when that node is answering a
+slow read. That is no outage, so output waits for up to HELD_SECONDS_MAX while a majority is alive.
+Without one, it waits only as long as any command. A read then gets TRYAGAIN, and a write UNCERTAIN.
 """
 
 import asyncio
@@ -13,16 +15,20 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._server.bounds import ANSWER_SECONDS
-from pyraft_fast.errors import ClusterDown, Loading, Uncertain
+from pyraft_fast.errors import ClusterDown, Loading, RaftException, TryAgain, Uncertain
 
-UNCONFIRMED: Final = (
-    "no majority confirmed in time that it has the same data; the command may have been executed"
-)
-REPLACED: Final = (
-    "a snapshot install came before a majority had confirmed the reply; the command may have been "
-    "executed"
-)
+HELD_SECONDS_MAX: Final = 30.0
+ELECTION_SECONDS: Final = 1.0  # without a leader, before the majority counts as lost
+UNCONFIRMED: Final = "no majority confirmed in time that it has the same data"
+REPLACED: Final = "a snapshot install came before a majority had confirmed the reply"
 OUTAGES: Final = (ClusterDown, Loading, Uncertain)  # these replies say nothing about the data
+
+
+def unconfirmed_error(reason: str, is_read: bool) -> RaftException:
+    """The error that takes the place of a held reply."""
+    if is_read:
+        return TryAgain(f"{reason}; send the read again")
+    return Uncertain(f"{reason}; the command may have been executed")
 
 
 class ReplyRecipient(Protocol):
@@ -31,8 +37,8 @@ class ReplyRecipient(Protocol):
     def release(self, answer: Any) -> None:
         """Send the reply."""
 
-    def drop_replies(self, error: Uncertain) -> None:
-        """The reply will never be sent."""
+    def refuse_held(self, answer: Any, reason: str) -> None:
+        """The reply must never be sent. `reason` is for `unconfirmed_error`."""
 
 
 class HeldReplies:
@@ -51,10 +57,15 @@ class HeldReplies:
         # Each is (the entry that it waits for, since when, its recipient, the reply).
         self._held: deque[tuple[int, float, ReplyRecipient, Any]] = deque()
         self._released_at = float("-inf")  # the loop's time when a reply was last confirmed
+        self._leaderless_at = float("inf")  # the loop's time when the node lost its leader
 
     def attach(self, show: Callable[[HeldReplies | None], None]) -> None:
         """Have `show` called with this object when it becomes active, and with None afterwards."""
         self._show = show
+
+    def set_has_leader(self, has_leader: bool) -> None:
+        """Take note of whether the node has a leader, which shows that a majority is alive."""
+        self._leaderless_at = float("inf") if has_leader else min(self._leaderless_at, self._time())
 
     @property
     def idle(self) -> bool:
@@ -100,13 +111,15 @@ class HeldReplies:
         """
         if now < self._released_at + ANSWER_SECONDS:
             return
-        while self.waited_seconds(now) >= ANSWER_SECONDS:
+        has_majority = now < self._leaderless_at + ELECTION_SECONDS
+        while self.waited_seconds(now) >= (HELD_SECONDS_MAX if has_majority else ANSWER_SECONDS):
             self._drop_first(UNCONFIRMED)
 
     def drop(self, reason: str = UNCONFIRMED) -> None:
-        """Drop all held replies, and tell their recipients that the outcome is unknown."""
+        """Have all held replies replaced with errors."""
         while self._held:
             self._drop_first(reason)
 
     def _drop_first(self, reason: str) -> None:
-        self._held.popleft()[2].drop_replies(Uncertain(reason))
+        _, _, receiver, answer = self._held.popleft()
+        receiver.refuse_held(answer, reason)

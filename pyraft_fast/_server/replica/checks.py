@@ -3,6 +3,8 @@
 from typing import Any, Protocol
 
 from pyraft_fast._ipc.pipe import Ready
+from pyraft_fast._server.cluster.events import is_down
+from pyraft_fast._server.digests.late_nodes import LateNodes
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.link.members import Members
@@ -42,6 +44,8 @@ class CheckSubsystem(Subsystem):
             on_hold_changed=owner.update_loading,
             on_difference=owner.data_differ,
         )
+        monitor = self.monitor
+        self._late = LateNodes(host, monitor.running_digest, monitor.comparer, monitor.holder)
         self.outcomes = OutcomeLog(
             host,
             loop,
@@ -62,6 +66,7 @@ class CheckSubsystem(Subsystem):
 
     def role_changed(self, change: RoleChange) -> None:
         self.monitor.confirmations.follow(change.now.leader_nid)
+        self.monitor.holder.set_has_leader(change.now.serving)
 
     def members_changed(self, members: Members) -> None:
         self.monitor.members(members)
@@ -72,9 +77,10 @@ class CheckSubsystem(Subsystem):
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.monitor.tick()
+        self._late.second_passed({peer["nid"] for peer in peers if not is_down(peer)})
 
     def info(self) -> dict[str, Any]:
-        return self.monitor.info()
+        return {**self.monitor.info(), "digests_late": self._late.nids}
 
     def stop(self) -> None:
         self.outcomes.close()

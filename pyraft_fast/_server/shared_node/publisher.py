@@ -28,7 +28,7 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.shared_node.channel import Channel, answer_frame, frame
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.store import Store
-from pyraft_fast.errors import TryAgain, Uncertain
+from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._feed.topics import BufferedChange
 from pyraft_fast.machines._machines import Machines
@@ -189,7 +189,7 @@ class Publisher:
     def release(self, answer: tuple[Callable[[Any], None], object]) -> None:
         soon(self._loop, *answer)
 
-    def drop_replies(self, error: Uncertain) -> None:
+    def refuse_held(self, answer: object, reason: str) -> None:
         """Invalidate all mirrors, because they have missed a message."""
         soon(self._loop, self._send, None)
 

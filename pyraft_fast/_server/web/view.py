@@ -176,6 +176,8 @@ def _warnings(info: Mapping[str, Any], health: Health) -> list[str]:
         found.append("The last snapshot could not be written; the log says why.")
     if info["digests_differing"]:
         found.append(f"Data differ on {', '.join(info['digests_differing'])}.")
+    if info["digests_late"]:
+        found.append(f"Replies are waiting for node {' or '.join(info['digests_late'])}.")
     found += [f"{text[0].upper()}{text[1:]}." for text in _problems(info)]
     if info["commands_suspended"]:
         found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")

@@ -44,6 +44,7 @@ INFO: Final = "INFO", "default", "details"
 RAFT_INFO: Final = "INFO", "raft", "details"
 PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_leader_busy_with": "all writes wait for a slow call on the leader",
+    "raft_digests_late": "replies wait until one of these nodes has run a handler's write",
     "raft_commands_refused": "these commands are refused until all nodes run the same code",
     "raft_commands_suspended": "these commands are suspended, because nodes' results differed",
     "raft_scripts_stopped": (

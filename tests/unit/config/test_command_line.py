@@ -198,6 +198,7 @@ def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
         (FULL, FULL, "unavailable", "a:1 cannot answer writes"),
         ({}, {"raft_machines_refused": "why"}, "degraded", "program of b:1 does not fit the data"),
         ({"raft_commands_refused": "orders.add"}, {}, "degraded", "same code: orders.add"),
+        ({}, {"raft_digests_late": "3"}, "degraded", "has run a handler's write: 3"),
         ({}, {"raft_leader_busy_with": "photos.shrink"}, "degraded", "leader: photos.shrink"),
         ({}, {"raft_commands_isolated": "photos.shrink"}, "degraded", "they run: photos.shrink"),
         ({}, {"raft_commands_suspended": "up"}, "degraded", "results differed: up"),

@@ -17,11 +17,13 @@ from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
 
 cdef Bounds bounds
 cdef Py_ssize_t SMALL_OUTPUT_BYTES
+cdef int FREE, READ, WRITE, PUSHED, KIND_BITS
 cdef object GATE, NOTHING
 
 cdef bint _is_plain(value) noexcept
+cdef int _kind_of(value, source) except -1
 @cython.locals(command=BoundCommand)
-cdef bint _is_free(value, source) except -1
+cdef int _kind_of_source(source) except -1
 
 
 cdef class Connection(Requester):
@@ -47,7 +49,8 @@ cdef class Connection(Requester):
     cdef public Py_ssize_t late_at
     cdef public Py_ssize_t answered
     cdef public Py_ssize_t unconfirmed
-    cdef Py_ssize_t _free_bytes
+    cdef Numbers _marks
+    cdef bint _is_free
     cdef public object transport
     cdef public object socket
     cdef readonly bint is_reading
@@ -61,8 +64,11 @@ cdef class Connection(Requester):
     cdef _update_reading(self)
     cdef begin_transaction(self, transaction)
     cpdef leave_mode(self, mode)
-    @cython.locals(is_special=bint, begin=Py_ssize_t)
+    @cython.locals(is_special=bint, begin=Py_ssize_t, kind=int)
     cpdef deliver(self, value, source)
+    @cython.locals(end=Py_ssize_t)
+    cdef int _mark(self, Py_ssize_t begin, int kind) except -1
+    cdef int _clear_marks(self) except -1
     cpdef proceed(self)
     cpdef receive(self, message)
     cdef push(self, bytearray messages)
@@ -79,13 +85,14 @@ cdef class Connection(Requester):
     cpdef reply(self, value, source=*)
     @cython.locals(count=Py_ssize_t, _=Py_ssize_t)
     cdef emit_late(self)
-    @cython.locals(was_free=bint)
-    cpdef emit(self, value, source=*)
+    @cython.locals(begin=Py_ssize_t)
+    cdef _emit(self, value, source, int kind)
     cdef _encode(self, value, source)
     cdef bint _is_outage(self, value) except -1
     cdef bint _control(self, dict value, source) except -1
+    cdef _end_hold(self, Py_ssize_t held_bytes, output)
     cpdef block(self, parked=*)
-    @cython.locals(is_lost=bint, is_cancelled=bint, was_free=bint)
+    @cython.locals(is_lost=bint, is_cancelled=bint)
     cpdef unblock(self, value, source)
 
 

@@ -17,6 +17,10 @@ After a handler's write, output also waits in `reader.holder` until a majority c
 the same data as this node. It comes back through `release`. Replies that say nothing about the data
 are *free*, and wait only behind others. So an operator can reach a node that nobody confirms.
 
+If the wait is in vain, each reply is replaced by itself. For that, a *mark* records where it ends
+in the output, and of which kind it is. We learn that output has to wait only after the handler's
+entry, when its replies are already encoded. So all replies get marks.
+
 Outages
 -------
 Libraries for a single Redis server take TRYAGAIN and CLUSTERDOWN for mistakes in the command, and
@@ -52,7 +56,7 @@ from pyraft_fast._server.clients.connections.parked import Parked, ParkedReply
 from pyraft_fast._server.clients.connections.reply_budget import ReplyBudget
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
-from pyraft_fast._server.digests.held_replies import OUTAGES
+from pyraft_fast._server.digests.held_replies import OUTAGES, unconfirmed_error
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode
@@ -83,6 +87,9 @@ TOO_MUCH_OUTPUT = (
     "or in a pipeline without writes"
 )
 REPLY_ON, REPLY_SKIP, REPLY_OFF = range(3)  # the modes of CLIENT REPLY
+# The kinds of output. No error can stand in for a message, which is PUSHED without being asked for.
+FREE, READ, WRITE, PUSHED = range(4)
+KIND_BITS = 2  # the low bits of a mark
 
 
 def _is_plain(value: object) -> bool:
@@ -94,17 +101,27 @@ def _is_plain(value: object) -> bool:
     return not isinstance(value, Exception)
 
 
-def _is_free(value: object, source: object) -> bool:
-    """Whether a reply reveals nothing that a majority has yet to confirm.
+def _kind_of(value: object, source: object) -> int:
+    """The kind of any answer."""
+    if isinstance(value, RaftException if source is None else OUTAGES):
+        return FREE  # a refusal
+    return _kind_of_source(source)
+
+
+def _kind_of_source(source: object) -> int:
+    """The kind of an answer that is no refusal.
 
     A blocking command is neither a read nor a write. Its answer has been held already, as that of
-    a `Call`.
+    a `Call`, and so is free.
     """
     if not isinstance(source, BoundCommand):
-        return isinstance(value, RaftException)  # a refusal
+        return WRITE  # a transaction, or a write in an entry that is digested
     command = source
-    uses_data = command.read or command.write or command.spec.needs_data
-    return not uses_data or isinstance(value, OUTAGES)
+    if command.write:
+        return WRITE
+    if command.read:
+        return READ
+    return WRITE if command.spec.needs_data else FREE
 
 
 class Mode(Protocol):
@@ -149,7 +166,8 @@ class Connection(Requester):
         self.late_at = 0  # the value of `answered` for the first late answer; 0 if none
         self.answered = 0  # the calls of `deliver` so far
         self.unconfirmed = 0  # bytes of output that wait for a majority's digests
-        self._free_bytes = 0  # at the start of `out`, which need not wait
+        self._marks = Numbers()  # for each piece of `out`: where it ends, and its kind
+        self._is_free = True  # all of those pieces are
 
         self.transport: Transport | None = None  # None once the connection is gone
         self.socket: socket.socket | None = None
@@ -177,7 +195,7 @@ class Connection(Requester):
         if self.id:
             self.permissions.begin(self)
         else:
-            self.emit(TooManyClients())
+            self.reply(TooManyClients())
             self.close()
             self.flush()
 
@@ -430,14 +448,29 @@ class Connection(Requester):
         begin = len(self.out)
         is_special = self.mute or self.wants_details or self.is_packed or self.transport is None
         if is_special or not _is_plain(value):
-            self.emit(value, source)
+            self._encode(value, source)
+            kind = _kind_of(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
+            kind = _kind_of_source(source)
 
         if len(self.out) > bounds.output_bytes_pause:
             self._limit_output(begin, source)
+        self._mark(begin, kind)
         if self.late_at == self.answered:
             self.emit_late()
+
+    def _mark(self, begin: int, kind: int) -> None:
+        """Record the kind of the output from `begin` on. A muted reply has none."""
+        end = len(self.out)
+        if end > begin:
+            self._marks.append(end << KIND_BITS | kind)
+            if kind != FREE:
+                self._is_free = False
+
+    def _clear_marks(self) -> None:
+        self._marks.keep(0)
+        self._is_free = True
 
     def _limit_output(self, begin: int, source: object) -> None:
         """Refuse a read whose answer, from `begin` in `out`, does not fit behind the unread ones.
@@ -461,6 +494,7 @@ class Connection(Requester):
         """Like `receive`, for messages that are already encoded."""
         out = self.out
         out += messages
+        self._mark(0, PUSHED)
         if not self.needs_flush or len(out) > self.front.subscriber_bytes_max:
             self._schedule_push(len(out))
 
@@ -468,6 +502,7 @@ class Connection(Requester):
         """Schedule the write, or disconnect a subscriber that has too much unread output."""
         if self.transport is None:  # aborted, but `detach` has not run yet
             self.out = bytearray()
+            self._clear_marks()
             return
         if self.state.is_behind:
             unread += self.unconfirmed + self.transport.get_write_buffer_size()
@@ -548,8 +583,9 @@ class Connection(Requester):
             return False
 
         self._may_be_queued = False
-        self._free_bytes = 0
         sent = send_some(self._fd, self.out)  # this removes the sent bytes from `out`
+        self._clear_marks()
+        self._mark(0, FREE)  # the rest is confirmed, and may begin in the middle of a reply
         self.front.stats.bytes_out += sent
         self.info.sent_bytes += sent
         return not self.out
@@ -571,14 +607,14 @@ class Connection(Requester):
         front.stats.bytes_out += size
         self.info.sent_bytes += size
 
-        is_free = size == self._free_bytes and not self.unconfirmed
-        self._free_bytes = 0
-        if front.reader.holder is not None and not is_free:
+        if front.reader.holder is not None and (self.unconfirmed or not self._is_free):
             self.unconfirmed += size
             if self.unconfirmed > bounds.output_bytes_pause:
                 state.set_unconfirmed(True)
-            front.reader.holder.hold(self, out)
+            marks, self._marks, self._is_free = self._marks, Numbers(), True
+            front.reader.holder.hold(self, (out, marks))
             return False
+        self._clear_marks()
 
         is_last = not state.is_open and self._may_close()
         if is_last and self.socket is not None and self.socket.family != socket.AF_UNIX:
@@ -606,14 +642,17 @@ class Connection(Requester):
         self.abort()
 
     def reply(self, value: object, source: object = None) -> None:
-        """Answer the newest command, `source`, after any earlier answers."""
+        """Answer the newest command, `source`, after any earlier answers.
+
+        An answer that has no source, or that comes late, must say nothing about the data.
+        """
         if self.waiting:
             due = self.answered + self.waiting
             self.late_at = self.late_at or due
             self.late.append(value)
             self._late_dues.append(due)
         else:
-            self.emit(value, source)
+            self._emit(value, source, FREE if source is None else _kind_of(value, source))
 
     def emit_late(self) -> None:
         """Emit the late answers whose turn has come."""
@@ -622,21 +661,24 @@ class Connection(Requester):
         dues.drop(count)
         self.late_at = dues.at(0) if dues.size else 0
         for _ in range(count):
-            self.emit(self.late.popleft())
+            self._emit(self.late.popleft(), None, FREE)
 
-    def emit(self, value: object, source: object = None) -> None:
-        """Append a reply to the output now, in the form that this client expects.
+    def emit(self, value: object) -> None:
+        """Append output that begins or continues a stream, such as that of SUBSCRIBE.
 
         Unlike `reply`, this does not wait for the answers to earlier commands.
         """
-        if self.transport is None:
-            return
-        was_free = len(self.out) == self._free_bytes
+        self._emit(value, None, PUSHED)
+
+    def _emit(self, value: object, source: object, kind: int) -> None:
+        """Append a reply to the output now, in the form that this client expects."""
+        begin = len(self.out)
         self._encode(value, source)
-        if was_free and _is_free(value, source):
-            self._free_bytes = len(self.out)
+        self._mark(begin, kind)
 
     def _encode(self, value: object, source: object) -> None:
+        if self.transport is None:
+            return
         # Only unrestricted users get the tracebacks of the program's exceptions.
         if self.is_packed:
             value = pack_reply(value, self.wants_details, not self.caller.is_restricted)
@@ -684,13 +726,34 @@ class Connection(Requester):
         self.close()
         return True
 
-    def release(self, answer: bytes | bytearray) -> None:
-        """Send output that a majority's digests have confirmed."""
-        self.unconfirmed -= len(answer)
+    def release(self, answer: tuple[Any, Numbers]) -> None:
+        """Send output that a majority's digests have confirmed. It comes with its marks."""
+        self._end_hold(len(answer[0]), answer[0])
+
+    def refuse_held(self, answer: tuple[Any, Numbers], reason: str) -> None:
+        """Send errors in place of held replies. Disconnect a client that would miss a message."""
+        held, marks = answer
+        unsent, mute = self.out, self.mute
+        self.out, self.mute = bytearray(), REPLY_ON
+        begin = 0
+        for place in range(marks.size):
+            end, kind = divmod(marks.at(place), 1 << KIND_BITS)
+            if kind == FREE:
+                self.out += held[begin:end]
+            elif kind == PUSHED:
+                self.abort()
+            else:
+                self._encode(unconfirmed_error(reason, kind == READ), None)
+            begin = end
+        replies, self.out, self.mute = self.out, unsent, mute
+        self._end_hold(len(held), replies)
+
+    def _end_hold(self, held_bytes: int, output: bytes | bytearray) -> None:
+        self.unconfirmed -= held_bytes
         if self.transport is None:
             return
         self._may_be_queued = True
-        self.transport.write(answer)
+        self.transport.write(output)
 
         was_behind = self.state.is_behind
         self.state.set_unconfirmed(self.unconfirmed > bounds.output_bytes_pause)
@@ -784,10 +847,7 @@ class Connection(Requester):
             self.close()
 
         self.state.unblock()
-        was_free = len(self.out) == self._free_bytes and not self.late_at
         self.add_reply(value, source)
-        if was_free and _is_free(value, source):
-            self._free_bytes = len(self.out)
         self.flush_replies()
 
 

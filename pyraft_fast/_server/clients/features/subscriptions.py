@@ -158,7 +158,8 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
         elif key is None or connection.caller.user.may_see(key):
             new.publish(channel, text)
     update_mode(connection)
-    connection.unblock(RawReply(out), None)
+    connection.emit(RawReply(out))
+    connection.unblock(NO_REPLY, None)
 
 
 def _pipelined_subscriptions(connection: Connection) -> list[Words]:

@@ -233,7 +233,7 @@ class Transaction(Requester):
             self._is_read = True
             front.reader.read(self, _exec_command(1), exec_words(self))
             if not self.waiting:  # it needed no round, and has run already
-                connection.reply(self._reply())
+                connection.reply(self._reply(), _exec_command(1))
                 return NOTHING
             connection.expect(1)
 
@@ -382,7 +382,7 @@ class Transaction(Requester):
             self._front.reader.run_reads(self)
         if self._is_awaited and not self.waiting:
             self._is_awaited = False
-            self.connection.unblock(self._reply(), None)
+            self.connection.unblock(self._reply(), None if self.has_writes else _exec_command(1))
 
     def _reply(self) -> object:
         return encoded_reply(self.out) if self._override is None else self._override

@@ -15,7 +15,7 @@ cdef class Call(Requester):
     cdef public object words, future, value
     cdef public Py_ssize_t target
     cdef public CallQueue calls
-    cdef bint is_in_window, is_remote
+    cdef bint is_in_window, is_read, is_remote
 
     cpdef finish(self, value)
     cpdef answer(self, value)

@@ -31,7 +31,7 @@ from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.digests.held_replies import OUTAGES
+from pyraft_fast._server.digests.held_replies import OUTAGES, unconfirmed_error
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.once import find_call
 from pyraft_fast._server.dispatch.requester import Requester
@@ -82,6 +82,7 @@ class Call(Requester):
         self.future = future
         self.calls: CallQueue | None = None  # set while its `count` includes this call
         self.is_in_window = False  # True for a write that the `Window` counts
+        self.is_read = False  # it has gone to the reader, and is no write
         self.is_remote = False  # it comes from another worker process of a web server
         self.value: Any = NO_ANSWER
 
@@ -117,6 +118,9 @@ class Call(Requester):
     def release(self, answer: object) -> None:
         """Finish with an answer that was held back until a majority confirmed our data."""
         self.finish(answer)
+
+    def refuse_held(self, answer: object, reason: str) -> None:
+        self.finish(unconfirmed_error(reason, self.is_read))
 
     def drop_replies(self, error: RaftException) -> None:
         self.finish(error)
@@ -361,6 +365,7 @@ class CallQueue:
             call.read_mode = reader.read_queue.default
 
         if not command.write:
+            call.is_read = True
             reader.read(call, command, call.words)
             call.flush_replies()  # a local read is answered already
             return

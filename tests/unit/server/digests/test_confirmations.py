@@ -11,8 +11,8 @@ from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests import confirmations, held_replies
 from pyraft_fast._server.digests.comparer import DigestReport, decode
-from pyraft_fast._server.digests.running_digest import SAMPLED
-from pyraft_fast.errors import Uncertain
+from pyraft_fast._server.digests.running_digest import SAMPLE_EVERY, SAMPLED
+from pyraft_fast.errors import TryAgain, Uncertain
 from tests.unit.server.fake import Client, FakeNode, eventually, service
 from tests.unit.server.fake_peers import apply, join_others, receive, started
 
@@ -103,16 +103,38 @@ def test_an_operator_reaches_a_node_that_nobody_confirms(node: FakeNode) -> None
         assert "no new results" in str(client.ask("RAFT.ACCEPT"))
 
 
-def test_an_unconfirmed_reply_becomes_uncertain(
+def test_an_unconfirmed_write_is_uncertain_and_a_read_may_be_repeated(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(held_replies, "ANSWER_SECONDS", 0.15)
+    monkeypatch.setattr(held_replies, "HELD_SECONDS_MAX", 0.15)
     with node.client() as client:
         assert "UNCERTAIN no majority confirmed" in str(client.ask("stamp"))
-        assert client.ended()
+        assert "TRYAGAIN no majority confirmed" in str(client.ask("GET key"))
+        assert client.ask("PING") == "PONG"
     with pytest.raises(Uncertain):
         node.request_async("stamp").get(10)
+    with pytest.raises(TryAgain):
+        node.request_async("get", "key").get(10)
     assert sent_to(node, "3"), "the other voter was asked too"
+
+
+def test_muted_commands_get_no_error(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(held_replies, "HELD_SECONDS_MAX", 0.15)
+    with node.client() as client:
+        client.send("CLIENT REPLY SKIP", "stamp", "GET key", "CLIENT REPLY OFF", "GET key")
+        assert "TRYAGAIN" in str(client.reply())
+        assert client.ask("CLIENT REPLY ON") == "OK"
+
+
+def test_an_error_in_a_sampled_entry_waits_too(node: FakeNode) -> None:
+    while (report(node).index + 2) % SAMPLE_EVERY:
+        apply(node, ["set", "a", "1"])
+    apply(node, ["stamp"])
+    with node.client() as client:
+        client.send("LPUSH stamp x")
+        await_held(node, 1)
+        receive(node, "2", report(node))
+        assert "WRONGTYPE" in str(client.reply())
 
 
 def test_a_reply_that_a_snapshot_overtakes_names_that_cause(node: FakeNode) -> None:

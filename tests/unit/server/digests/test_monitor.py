@@ -43,13 +43,16 @@ def test_in_mode_all_an_answer_waits_for_the_majority(tmp_path: Path) -> None:
         assert service(node).replica.checks.monitor.info()["digests_agreed"] == 2
 
 
-def test_an_answer_that_nobody_confirms_never_leaves(tmp_path: Path) -> None:
+def test_an_answer_that_nobody_confirms_never_leaves(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyraft_fast._server.digests.held_replies.HELD_SECONDS_MAX", 0.15)
     log = FakeLog()
     of_three(log)
     with running(tmp_path, log, digests="all") as node, node.client() as client:
         client.send("set key value")
         future = node.request_async("set", "other", "value")
-        assert "UNCERTAIN" in str(client.reply()) and client.ended()
+        assert "UNCERTAIN" in str(client.reply())
         with pytest.raises(Exception, match="no majority confirmed"):
             future.get(10)
 
@@ -77,7 +80,7 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
         receive(node, "2", wrong)
         receive(node, "2", DigestReply(index, index, wrong.pairs, [*details.digests[:-1], 5]))
         receive(node, "3", wrong)
-        assert "UNCERTAIN" in str(client.reply()) and client.ended(), "no answer left"
+        assert all("UNCERTAIN" in str(client.reply()) for _ in range(2)) and client.ended()
         eventually(lambda: node.failures)
         ((text, status),) = node.failures
         assert status == EXIT_DIVERGED
