@@ -1,6 +1,7 @@
 """Drives a headless Chromium through its DevTools protocol, over a pair of pipes."""
 
 import base64
+import hashlib
 import json
 import os
 import shutil
@@ -8,6 +9,9 @@ import signal
 import subprocess
 from pathlib import Path
 from typing import Any, Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from tests.e2e.cluster import eventually
 
@@ -17,6 +21,13 @@ FLAGS: Final = (
 )  # fmt: skip
 AWAITED: Final = 1  # the id of a request whose answer is needed
 IGNORED: Final = 2
+
+
+def trusting(certificate: str) -> str:
+    """The flag with which Chromium accepts this one certificate."""
+    key = x509.load_pem_x509_certificate(Path(certificate).read_bytes()).public_key()
+    digest = hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
+    return f"--ignore-certificate-errors-spki-list={base64.b64encode(digest.digest()).decode()}"
 
 
 class Browser:

@@ -45,6 +45,10 @@ class Orders(Machine):
     def unlock(self, pin: SecretStr) -> None:
         time.sleep(0.05)
 
+    @write
+    def linger(self, seconds: float) -> None:
+        time.sleep(seconds)
+
 @raft.read_handler
 def report(node, key: raft.Key, seconds: float, note: str) -> None:
     time.sleep(seconds)

@@ -17,10 +17,11 @@ import redis
 from pyraft_fast import RaftNode
 from pyraft_fast._version import VERSION
 from tests import ROOT
-from tests.e2e.browser import Browser
-from tests.e2e.cluster import WAIT_SECONDS, Node, eventually
+from tests.e2e.browser import Browser, trusting
+from tests.e2e.cluster import LOOPBACK, PATIENT, WAIT_SECONDS, Node, eventually
 from tests.e2e.http_client import ask, login
 from tests.e2e.pages import APPLICATION, PagedCluster, customers
+from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.long
 
@@ -413,6 +414,73 @@ def test_many_slow_commands_do_not_push_out_the_slowest(
         browser.shows("#slow tr:first-child", "REPORT slowest")
         client.slowlog_reset()
     eventually(lambda: "REPORT" not in browser.text("#slow"))
+
+
+def test_a_follower_points_to_the_leader_for_a_slow_write(
+    shops: PagedCluster, browser: Browser, width: int, look: Look
+) -> None:
+    leader = shops.leader()
+    follower = next(node for node in shops.nodes if node is not leader)
+    with follower.client() as client:
+        client.execute_command("orders.linger", 0.7)
+    visit(browser, shops.url(follower), width)
+    browser.shows("#slow-leader", f"run on the leader, so see node {leader.nid}")
+    look("slow-follower")
+    browser.click("#slow-leader a")
+    browser.shows("#slow tr:first-child", "ORDERS.LINGER")
+    assert browser.text("#name") == f"Node {leader.nid}" and not browser.text("#slow-leader")
+
+
+def test_a_search_outlasts_a_reload(shop: PagedCluster, browser: Browser) -> None:
+    (node,) = shop.nodes
+    with node.client() as client, node.client(db=3) as other:
+        client.mset({"a&b #1+é": 1, "other": 1})
+        other.mset({"a&b #2+é": 1, "elsewhere": 1})
+    visit(browser, shop.url(node), 1280)
+    search(browser, "a&b #?+é")
+    shows_keys(browser, "a&b #1+é")
+    browser.click("#databases button:last-child")
+    shows_keys(browser, "a&b #2+é")
+
+    browser.evaluate("window.isOld = true")
+    browser.call("Page.reload")
+    eventually(lambda: not browser.evaluate("window.isOld") and browser.text("#keys"))
+    shows_keys(browser, "a&b #2+é")
+    assert browser.evaluate("byId('pattern').value") == "a&b #?+é"
+
+    browser.evaluate("location.hash = 'match=oth*'")  # as if the reader had edited the address
+    shows_keys(browser, "other")
+    assert browser.evaluate("byId('pattern').value") == "oth*"
+
+
+def test_with_tls_links_and_logins_lead_to_https(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.sign("node", hosts=[LOOPBACK])
+    flags = f"--tls-cert-file {cert} --tls-key-file {key} --tls-ca-cert-file {authority.file}"
+    (secret := tmp_path / "secret").write_text("0123456789abcdef" * 4)
+    flags += f" --tls-auth-clients no --requirepass sesame --cluster-secret-file {secret}"
+    with PagedCluster(tmp_path, 2) as shops, Browser(tmp_path / "b", trusting(cert)) as browser:
+        first, second = shops.nodes
+        members = ",".join(f"{node.nid}/{node.addr}" for node in shops.nodes)
+        for node in shops.nodes:
+            ports = ["--tls-port", str(node.port), "--http", f":{shops.http[node.nid]}"]
+            node.start("-e", members, *ports, *flags.split(), *PATIENT)
+        for port in shops.http.values():
+            eventually(lambda port=port: ask(port, "/serving")[0] == 200, what=shops.tails)
+
+        visit(browser, shops.url(first), 1280)  # its own host gets the figures over http
+        browser.shows("#message", "use https")
+        browser.click("#login")
+        browser.shows("#message", "Log in first")
+        assert browser.evaluate("location.protocol") == "https:"
+
+        browser.shows(f"{cell(second, 1)} a", "Node")
+        browser.click(f"{cell(second, 1)} a")
+        browser.shows("#name", f"Node {second.nid}")
+        assert browser.evaluate("location.protocol") == "https:"
+        browser.log_in("#login", "", "sesame")
+        browser.shows("#visitor", "Logged in as default")
+        assert browser.errors == []
 
 
 def test_a_restarted_follower_catches_up_and_keeps_the_old_times(

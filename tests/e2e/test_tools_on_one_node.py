@@ -12,7 +12,7 @@ import redis
 
 from pyraft_fast import Machine, Node, Timers, write
 from pyraft_fast._output.progress import size_of
-from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.agreement import AGREE, LEVEL
 from tests import ROOT
 from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.command_line import command
@@ -89,6 +89,19 @@ def test_timers_are_not_counted_as_items(tmp_path: Path, port: int) -> None:
         assert eventually(shown) == [1]
         assert "1 item of machines" in command("status", address)[1]
         assert "1 item of machines" in command("backup", address, tmp_path / "backup")[1]
+
+
+def test_the_slowest_commands_are_only_those_of_users(tmp_path: Path, port: int) -> None:
+    options = {"http": f":{port}", "machines": [Seats], "insecure": True, "slow_us": 0}
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, **options) as node:
+        node.sync[Seats].hold("a1")
+        node.call("set", "key", "value")
+        assert ask(port, "/keys.json")[0] == 200
+        rows = json.loads(ask(port, "/slow.json")[1])["commands"]
+        assert {row["name"] for row in rows} == {"seats.hold", "set"}
+        with connect(int(node.addr.rpartition(":")[2])) as client:  # these have held up clients too
+            logged = str(client.execute_command("SLOWLOG", "GET", 100))
+        assert AGREE in logged and "status page" in logged
 
 
 def test_a_backup_into_a_pipe_is_described_on_standard_error(node: Node, tmp_path: Path) -> None:

@@ -244,6 +244,7 @@ class ScriptedNode:
         )
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
+            has=self.dispatch_table.__contains__,
             known={},
             waits=SimpleNamespace(waiters={}, awaited={}, starting=()),
             find=self.find,

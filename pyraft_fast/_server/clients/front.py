@@ -97,7 +97,9 @@ class Front:
         self.translate = translate  # maps the names from `rename-command` back to the real ones
         self.members = members
         self.stats = Stats()
-        self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
+        self.slow_log = SlowLog(
+            reader.stopwatch, dispatch_table.executor.secrets, dispatch_table.has
+        )
         self.is_parting = False  # the node stops, so connections close once their input has run
         self.is_cut_off = False  # from the majority, for so long that clients were sent away
         self.clock = loop.time()  # advances once a second

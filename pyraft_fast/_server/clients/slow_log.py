@@ -14,6 +14,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from pyraft_fast._commands.envelope import split_envelope
 from pyraft_fast._commands.signed_names import without_signature
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.clients.redaction import (
@@ -22,6 +23,7 @@ from pyraft_fast._server.clients.redaction import (
     without_secret_arguments,
 )
 from pyraft_fast._server.dispatch.command_stats import NEVER_NS, Stopwatch
+from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.words import Words
 
 NO_PEER: Final = "0.0.0.0:0"  # not "", because Jedis parses the address of every entry
@@ -79,9 +81,15 @@ class Slowest:
 
 
 class SlowLog:
-    """The slow commands of one node. Loop thread only."""
+    """The slow commands of one node. Loop thread only.
 
-    def __init__(self, stopwatch: Stopwatch, secrets: SecretParameters) -> None:
+    `is_command` tells by its name whether users can call a command. Only those count for `slowest`.
+    """
+
+    def __init__(
+        self, stopwatch: Stopwatch, secrets: SecretParameters, is_command: Callable[[str], bool]
+    ) -> None:
+        self._is_command = is_command
         self._secrets = secrets
         self._stopwatch = stopwatch
         self._count = 0
@@ -130,7 +138,8 @@ class SlowLog:
                 info.name if info else "",
             )
             self.commands.append(entry)
-            self.slowest.add(entry)
+            if self._is_command(unpinned(str(split_envelope(words)[1][0]).lower())):
+                self.slowest.add(entry)
             self._count += 1
 
         if took_ns >= self._event_ns:

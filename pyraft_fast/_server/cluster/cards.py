@@ -37,6 +37,7 @@ class Card(Struct, array_like=True, frozen=True):
     lags: Annotated[dict[str, int], Meta(max_length=MEMBERS_MAX)]
     # The median and the 99th percentile of each write that it has run as the leader.
     write_times_ns: Annotated[dict[str, tuple[int, int]], Meta(max_length=WRITES_MAX)]
+    has_tls: bool = False  # whether its page speaks https, which release 0.12 does not say
 
 
 class Cards:
@@ -48,11 +49,13 @@ class Cards:
     def __init__(
         self,
         http: str,
+        has_tls: bool,
         write_times: Mapping[str, Histogram],
         send_note: Callable[[str, bytes], None],
         time: Callable[[], float],
     ) -> None:
         self._http = http if len(http) <= TEXT_LENGTH_MAX else ""
+        self._has_tls = has_tls
         self._write_times = write_times
         self._send_note = send_note
         self._time = time
@@ -64,7 +67,7 @@ class Cards:
         self._received = {nid: one for nid, one in self._received.items() if nid in members}
         if members and (self._http or any(card.http for card, _ in self._received.values())):
             lags = {peer["nid"]: peer["lag"] for peer in peers if "lag" in peer}
-            card = Card(VERSION, self._http, lags, self._busiest_writes())
+            card = Card(VERSION, self._http, lags, self._busiest_writes(), self._has_tls)
             self._send_note("", packb([*NoteKind.CARD, *astuple(card)]))  # to all other nodes
 
     def _busiest_writes(self) -> dict[str, tuple[int, int]]:

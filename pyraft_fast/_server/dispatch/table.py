@@ -169,6 +169,11 @@ class DispatchTable:
             self._cache(self.known_at(target), name, command, version)
         return command
 
+    def has(self, name: str) -> bool:
+        """Whether users can call a command of this name, as they cannot the nodes' own entries."""
+        tables = (worker.table for worker in [*self._host.worker_map.values()])
+        return name in self._connection or any(table.resolve(name) for table in tables)
+
     def reset_stats(self) -> None:
         for stats in (*self.command_stats.values(), self.unknown):
             stats.reset()

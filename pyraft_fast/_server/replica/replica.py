@@ -160,7 +160,13 @@ class Replica:
         )
         self.readiness = Readiness(context, agreement, checks, paths, log, cluster, memory)
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
-        self.cards = Cards(settings.http or "", machines.driver.times, link.send_note, loop.time)
+        self.cards = Cards(
+            settings.http or "",
+            bool(settings.tls_port),
+            machines.driver.times,
+            link.send_note,
+            loop.time,
+        )
         channels = host.store.channels
         census = Census(loop, channels, self._census_peers, link.send_note)
         channels.attach_census(census)

@@ -162,7 +162,9 @@ def _login_of(request: web.Request) -> Credentials:
         name, colon, password = base64.b64decode(encoded, validate=True).decode().partition(":")
     except ValueError:
         return ANYBODY
-    return Credentials(name, password) if colon and scheme.lower() == "basic" else ANYBODY
+    if not colon or scheme.lower() != "basic":
+        return ANYBODY
+    return Credentials(name or ANYBODY.login, password)  # as with `AUTH password`
 
 
 def _log_in(request: web.Request, reason: str) -> web.HTTPException:

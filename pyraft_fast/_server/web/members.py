@@ -33,7 +33,7 @@ def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, obj
     shown["silent"] = member.get("contact_ms", UNKNOWN)
     card = info["cards"].get(nid)
     shown["release"] = card.release if card else ""
-    shown["page"] = page_url(card.http, member["addr"], info["addr"]) if card else ""
+    shown["page"] = page_url(card.http, card.has_tls, member["addr"], info["addr"]) if card else ""
     return shown
 
 
@@ -48,7 +48,7 @@ def _lag(member: Mapping[str, Any], info: Mapping[str, Any]) -> int:
     return int(card.lags.get(member["nid"], UNKNOWN) if card else member.get("lag", UNKNOWN))
 
 
-def page_url(http: str, member_address: str, own_address: str) -> str:
+def page_url(http: str, has_tls: bool, member_address: str, own_address: str) -> str:
     """Return the link to a member's page, which listens on `http`, or "" if none would work."""
     try:
         page, member, own = map(parse_address, (http, member_address, own_address))
@@ -61,4 +61,4 @@ def page_url(http: str, member_address: str, own_address: str) -> str:
     is_near = member.host == own.host or is_loopback(member.host)
     if (is_loopback(page.host) and not is_near) or not HOST.fullmatch(page.host):
         return ""
-    return f"http://{page}/"
+    return f"{'https' if has_tls else 'http'}://{page}/"

@@ -1,28 +1,17 @@
 """A browser on another host reaches the status page through TLS, and logs in."""
 
-import base64
-import hashlib
 from pathlib import Path
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from tests import ROOT
-from tests.e2e.browser import Browser
+from tests.e2e.browser import Browser, trusting
 from tests.e2e.cluster import Node, eventually
 from tests.e2e.other_hosts.network import network
 from tests.e2e.pages import APPLICATION
 from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.long
-
-
-def trusting(certificate: str) -> str:
-    """The flag with which Chromium accepts this one certificate."""
-    key = x509.load_pem_x509_certificate(Path(certificate).read_bytes()).public_key()
-    digest = hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
-    return f"--ignore-certificate-errors-spki-list={base64.b64encode(digest.digest()).decode()}"
 
 
 def test_each_user_sees_what_its_rules_allow(tmp_path: Path, node: Node) -> None:

@@ -8,6 +8,7 @@ import pytest
 from pyraft_fast._commands.sources.determinism import mistakes_in
 from pyraft_fast._commands.sources.handlers import source_of
 from pyraft_fast.errors import RaftException
+from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.testing import Cluster
 from tests.support.loading import imported, write_files
 
@@ -45,6 +46,17 @@ def sell(node, key: raft.Key):
     note(key)
     node.data[key] = [Order(key).id, rates()["de"]]
     return node.data[key]
+"""
+MACHINE = """
+import itertools
+from pyraft_fast import Machine, write
+
+CALLS = itertools.count()
+
+class Till(Machine):
+    @write
+    def sell(self) -> int:
+        return next(CALLS)  {}
 """
 # Each body comes with the number of refusals that remain.
 PLACES = {
@@ -105,3 +117,10 @@ def test_the_comment_is_no_change_of_the_handler(tmp_path, value):
     assert checksum("2", "  # noqa  # raft: allow, since it is constant") == plain
     assert checksum("3", "  # raft: allow  # noqa") == plain
     assert checksum("4", " + 1  # noqa  # raft: allow") != plain
+
+
+@pytest.mark.parametrize("comment", ["", "# raft: allow"])
+def test_the_comment_overrules_the_refusal_of_a_machine_too(tmp_path, comment):
+    write_files(tmp_path, {"till.py": MACHINE.format(comment)})
+    with imported("till", tmp_path) as till:
+        assert ("'# raft: allow'" in refusal_of_machines([till.Till])) == (not comment)

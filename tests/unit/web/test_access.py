@@ -10,6 +10,7 @@ from aiohttp.test_utils import make_mocked_request
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import SOURCES_VARIABLE
 from pyraft_fast._server.web.access import Access
+from tests.e2e.http_client import login
 
 TLS = {"tls_port": 5010, "tls_cert_file": "a", "tls_key_file": "b", "tls_ca_cert_file": "c"}
 LOGIN = {"Authorization": "Basic ZGVmYXVsdDp3b3Jk"}  # default:word
@@ -69,6 +70,13 @@ def test_only_a_missing_or_wrong_password_causes_a_prompt(password: str, status:
     with pytest.raises(web.HTTPException) as refusal:
         access.check_reader(make_mocked_request("GET", "/keys.json", LOGIN), ["SCAN", "0"])
     assert refusal.value.status == status
+
+
+@pytest.mark.parametrize(("password", "visitor"), [("word", "default"), ("wrong", ""), ("", "")])
+def test_a_login_without_a_name_is_the_default_users(password: str, visitor: str) -> None:
+    users = Mock(accepts=lambda *given: given == ("default", "word"))
+    access = Access(users, Settings("1", "127.0.0.1:5010"), is_private=True)
+    assert access.visitor(make_mocked_request("GET", "/login", login("", password))) == visitor
 
 
 def test_dev_shows_data_to_its_own_host(monkeypatch: pytest.MonkeyPatch) -> None:

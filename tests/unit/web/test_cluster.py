@@ -57,4 +57,6 @@ def test_health_counts_the_voters_that_may_fail(
     ],
 )
 def test_a_link_leads_to_the_members_own_host(http: str, member: str, url: str) -> None:
-    assert page_url(http, member, "db1:5010") == url
+    assert page_url(http, False, member, "db1:5010") == url
+    secure = url.replace("http:", "https:")
+    assert page_url(http, True, member, "db1:5010") == secure

@@ -62,11 +62,25 @@ class SlowView {
   constructor() {
     this.isLoading = false;
     this.now = 0; // by the node's clock
+    this.drawnLeader = "";
   }
 
-  update({ time }) {
+  update({ time, machines, members = [] }) {
     this.now = time;
+    this.showLeader(machines, members.find(({ role }) => role === "leader"));
     if (!this.isLoading) this.load();
+  }
+
+  // Only the leader runs the writes of machines, whichever node they were sent to.
+  showLeader(machines, { id, here, page, address } = {}) {
+    byId("slow-leader").hidden = !machines.length || Boolean(here);
+    const drawn = JSON.stringify([id, page, address]);
+    if (drawn === this.drawnLeader) return; // drawing again would take the focus from the link
+    this.drawnLeader = drawn;
+    let where = ["its page"];
+    if (page) where = [link(`node ${id}`, page)];
+    else if (id) where = [`SLOWLOG GET on ${address}`];
+    fill("slow-leader", "Writes of machines run on the leader, so see ", ...where, " for them.");
   }
 
   async load() {

@@ -31,11 +31,18 @@ function keyRow(row) {
   );
 }
 
+// The search is kept after the "#" of the address, which the browser sends to no server or proxy.
+function searchInAddress() {
+  const kept = new URLSearchParams(location.hash.slice(1));
+  return { database: kept.get("database") ?? "0", match: kept.get("match") ?? "", cursors: [0] };
+}
+
 class KeyView {
   constructor() {
     // `cursors` has the start of each page up to the current one. A query is never changed, so a
     // search can tell that the reader has moved on.
-    this.query = { database: "0", match: "", cursors: [0] };
+    this.query = searchInAddress();
+    byId("pattern").value = this.query.match;
     this.next = null; // the cursor of the following page
     this.pending = null; // the query that is on its way
     this.shown = null; // the query whose rows are on the page
@@ -51,8 +58,18 @@ class KeyView {
     onClick("keys-refresh", () => this.open({}));
     byId("search").addEventListener("submit", (event) => {
       event.preventDefault();
-      this.open({ match: byId("pattern").value, cursors: [0] });
+      this.search({ match: byId("pattern").value });
     });
+    addEventListener("hashchange", () => {
+      this.open(searchInAddress());
+      byId("pattern").value = this.query.match;
+    });
+  }
+
+  search(changes) {
+    this.open({ ...changes, cursors: [0] });
+    const { database, match } = this.query;
+    history.replaceState(null, "", `#${new URLSearchParams({ database, match })}`);
   }
 
   update({ databases, keys, machines, visitor }) {
@@ -125,7 +142,7 @@ class KeyView {
     if (drawn === this.drawnTabs) return;
     this.drawnTabs = drawn;
     fill("databases", ...Object.entries(counts).map(([database, keys]) => {
-      const tab = button(`database ${database}`, () => this.open({ database, cursors: [0] }));
+      const tab = button(`database ${database}`, () => this.search({ database }));
       if (keys !== null) tab.append(make("small", "", ` ${count(keys)} key${keys === 1 ? "" : "s"}`));
       tab.setAttribute("aria-pressed", database === chosen);
       return tab;

@@ -7,15 +7,19 @@ class Login {
     this.visitor = ""; // the user's name
     this.hasPrompted = false;
     for (const element of document.querySelectorAll(".log-in")) {
-      element.addEventListener("click", () => this.prompt());
+      element.addEventListener("click", async () => {
+        // A node with TLS shows its own host the figures over http, but takes no password there.
+        if ((await this.prompt())?.status === 403) location.protocol = "https:";
+      });
     }
   }
 
   async prompt() {
     this.hasPrompted = true;
     const url = `login?${new URLSearchParams({ former: this.visitor })}`;
-    await fetch(url).catch(() => {}); // the next status shows what has come of it
+    const answer = await fetch(url).catch(() => {}); // the next status shows what has come of it
     this.onChange();
+    return answer;
   }
 
   update({ visitor, node }) {

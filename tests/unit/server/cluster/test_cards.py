@@ -14,7 +14,9 @@ class Member:
         self.now = 0.0
         self.sent: list[bytes] = []
         self.times: dict[str, Times] = {}
-        self.cards = Cards(http, self.times, lambda _, note: self.sent.append(note), self.time)
+        self.cards = Cards(
+            http, True, self.times, lambda _, note: self.sent.append(note), self.time
+        )
 
     def time(self) -> float:
         return self.now
@@ -31,9 +33,19 @@ def test_a_node_without_a_page_sends_cards_only_to_a_cluster_with_one() -> None:
     assert plain.cards.known([])["1"].lags == {"2": 7}
 
 
+def test_a_card_tells_whether_the_page_has_tls() -> None:
+    member = Member("db1:8010")
+    member.cards.second_passed([{"nid": "2"}])
+    member.cards.receive("2", member.sent[0])
+    member.cards.receive("3", packb([*NoteKind.CARD, "0.12.0", "db3:8010", {}, {}]))
+    assert [card.has_tls for card in member.cards.known([]).values()] == [True, False]
+
+
 def test_an_old_card_counts_only_while_its_member_is_down() -> None:
     member = Member()
-    member.cards.receive("2", packb([*NoteKind.CARD, "0.99", "db2:8010", {}, {}, "a later field"]))
+    member.cards.receive(
+        "2", packb([*NoteKind.CARD, "0.99", "db2:8010", {}, {}, False, "a later field"])
+    )
     member.now += FRESH_SECONDS
     assert member.cards.known([]) == {}
     assert member.cards.known(["2"])["2"].release == "0.99"
