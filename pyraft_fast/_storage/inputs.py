@@ -7,9 +7,9 @@ import shutil
 import tempfile
 import zlib
 from collections.abc import Iterator
+from compression import zstd
 from contextlib import ExitStack, contextmanager
 from typing import IO, Any, BinaryIO, Final
-lazy from compression import zstd  # some builds of Python lack it
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._runtime.platform import DESCRIPTORS
@@ -18,7 +18,10 @@ from pyraft_fast.errors import DamagedFile, StorageError
 STDIN: Final = "-"
 TOP_BYTES: Final = 4096
 GZIP: Final = b"\x1f\x8b\x08"
-ZSTD: Final = b"\x28\xb5\x2f\xfd"
+# By default, the library refuses a window above 128 MiB, as from `zstd --long=30`. The largest that
+# the format allows has 2 GiB.
+ZSTD_WINDOW: Final = zstd.DecompressionParameter.window_log_max
+ZSTD_OPTIONS: Final[dict[int, int]] = {ZSTD_WINDOW: ZSTD_WINDOW.bounds()[1]}
 VALKEY_STREAM: Final = b"VCS"  # a whole RDB file, as `rdbcompression lz4` writes it
 ARCHIVES: Final = {  # the offset and bytes of each signature
     "zip": (0, b"PK\x03\x04"), "bzip2": (0, b"BZh"), "xz": (0, b"\xfd7zXZ"),
@@ -101,12 +104,14 @@ def _decompressed(file: IO[bytes], name: str, stack: ExitStack) -> IO[bytes]:
             return _spool(stack.enter_context(gzip.open(file)), stack)
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
             raise DamagedFile(f"{name} is a damaged gzip file: {error}") from None
-    if top.startswith(ZSTD):
-        try:
-            return _spool(stack.enter_context(zstd.open(file)), stack)
-        except (EOFError, zstd.ZstdError) as error:
-            raise DamagedFile(f"cannot unpack {name} with zstd: {error}") from None
-    return file
+    try:
+        zstd.get_frame_info(top)
+    except zstd.ZstdError:
+        return file
+    try:
+        return _spool(stack.enter_context(zstd.open(file, options=ZSTD_OPTIONS)), stack)
+    except (EOFError, zstd.ZstdError) as error:
+        raise DamagedFile(f"cannot unpack {name} with zstd: {error}") from None
 
 
 def _spool(source: Any, stack: ExitStack) -> IO[bytes]:

@@ -32,12 +32,20 @@ def commands(lines: str) -> bytes:
     return b"".join(encode_command(line.split()) for line in lines.split(";"))
 
 
+def streamed(data: bytes, window_log: int) -> bytes:
+    """As from a pipe into `zstd --long`, which cannot know that a small window would do."""
+    packer = zstd.ZstdCompressor(options={zstd.CompressionParameter.window_log: window_log})
+    return packer.compress(data) + packer.flush()
+
+
 GOOD = {
     "plain": rdb(BODY),
     "before checksums": b"REDIS0004" + BODY + b"\xff",
     "rdbchecksum no": rdb(BODY)[:-8] + bytes(8),
     "gzip": gzip.compress(rdb(BODY)),
     "zstd": zstd.compress(rdb(BODY)),
+    "zstd --long=30": streamed(rdb(BODY), 30),
+    "pzstd, with a skippable frame": b"P*M\x18\x04\0\0\0size" + zstd.compress(rdb(BODY)),
     "end marker": rdb(BODY) + b"0f" * 20,
     "version 15": rdb(BODY, b"REDIS0015"),
     "aof": b"#TS:1\r\n" + commands("set a v;select 2")
