@@ -204,3 +204,10 @@ INNER_BOOLEANS: Final = 12  # in RESP3, True inside a list or dict is a boolean,
 # Level 13, release 0.13
 # `Queue.done` records the gap that a cancelled job leaves, and does not requeue the jobs before it.
 CANCELLED_RANGES: Final = 13
+NAMED_BIT_LIMIT: Final = 13  # the error for a bit beyond our longest string names the last offset
+FORGOTTEN_NAMES: Final = (
+    13  # `Config` can forget removed names, and refuses watchers that miss them
+)
+DEEP_REPAIRS: Final = (
+    13  # a repair keeps the parts of an inner record or dict that it does not name
+)

@@ -7,7 +7,7 @@ re-encoding a bitmap would cost far more than changing a bit.
 from collections.abc import Hashable
 from typing import Any, Final
 
-from pyraft_fast._base.limits import BULK_BYTES_MAX
+from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
 from pyraft_fast._commands.notifications import events
@@ -23,6 +23,11 @@ from pyraft_fast.errors import CommandError
 COMMANDS: Final = Commands("bitmap")
 
 _NOT_OFFSET: Final = "bit offset is not an integer or out of range"
+_REDIS_BITS_MAX: Final = 2**32
+_BEYOND_STRING: Final = (
+    f"bit offset is out of range: the largest is {8 * BULK_BYTES_MAX - 1}, since a string has at "
+    f"most {BULK_BYTES_MAX // MIB} MiB; spread the bits over several keys"
+)
 _NOT_BIT: Final = "bit is not an integer or out of range"
 _NOT_TYPE: Final = (
     "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
@@ -37,13 +42,14 @@ def bytes_of(value: object) -> bytes:
     return b"" if value is None else raw(shown(value))
 
 
-def _bit_offset(word: Any, width: int = 0) -> int:
+def _bit_offset(store: Store, word: Any, width: int = 0) -> int:
     """Parse a bit offset. Given a `width`, `#3` means the fourth integer of that many bits."""
     is_place = width > 0 and str(word).startswith("#")
     offset = integer(word[1:] if is_place else word, _NOT_OFFSET)
     offset *= width if is_place else 1
     if offset < 0 or offset >> 3 >= BULK_BYTES_MAX:
-        raise CommandError(_NOT_OFFSET)
+        is_our_limit = 0 < offset < _REDIS_BITS_MAX and store.allows(rules.NAMED_BIT_LIMIT)
+        raise CommandError(_BEYOND_STRING if is_our_limit else _NOT_OFFSET)
     return offset
 
 
@@ -54,7 +60,7 @@ def _has_bit(context: Context, words: Words) -> object:
     # Otherwise the write would lengthen the value, or turn a text into bytes.
     if store.kind(key) is not bytes:
         return NotImplemented
-    data, offset = find_string(store, key), _bit_offset(words[2])
+    data, offset = find_string(store, key), _bit_offset(store, words[2])
     return bit if offset >> 3 < data.size and read_field(data, offset, 1) == bit else NotImplemented
 
 
@@ -72,7 +78,7 @@ def _has_bit(context: Context, words: Words) -> object:
 def do_setbit(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
-    offset = _bit_offset(words[2])
+    offset = _bit_offset(store, words[2])
     bit = integer(words[3], _NOT_BIT)
     if bit not in (0, 1):
         raise CommandError(_NOT_BIT)
@@ -90,7 +96,7 @@ def _write_field(store: Store, key: Key, offset: int, width: int, value: int) ->
 
 @COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.", fast=True)
 def do_getbit(context: Context, words: Words) -> int:
-    offset = _bit_offset(words[2])
+    offset = _bit_offset(context.store, words[2])
     return read_field(find_string(context.store, words[1]), offset, 1)
 
 
@@ -228,7 +234,7 @@ def _read_type(word: object) -> tuple[bool, int]:
     return text[0] == "i", width
 
 
-def _read_steps(words: Words) -> list[_Step]:
+def _read_steps(store: Store, words: Words) -> list[_Step]:
     steps: list[_Step] = []
     overflow = "WRAP"
     at = 2
@@ -243,7 +249,7 @@ def _read_steps(words: Words) -> list[_Step]:
         if not ((name == "GET" and left >= 2) or (name in ("SET", "INCRBY") and left >= 3)):
             raise syntax_error()
         signed, width = _read_type(words[at + 1])
-        offset = _bit_offset(words[at + 2], width)
+        offset = _bit_offset(store, words[at + 2], width)
         value = 0 if name == "GET" else integer(words[at + 3])
         steps.append(_Step(name, signed, width, offset, value, overflow))
         at += 3 if name == "GET" else 4
@@ -286,7 +292,7 @@ def _change(store: Store, key: Key, step: _Step) -> int | None:
 
 def _only_reads(context: Context, words: Words) -> Any:
     """Answer a BITFIELD that only has GETs, since it changes nothing."""
-    return _read_only(context.store, words[1], _read_steps(words))
+    return _read_only(context.store, words[1], _read_steps(context.store, words))
 
 
 def _read_only(store: Store, key: Key, steps: list[_Step]) -> Any:
@@ -314,7 +320,7 @@ def _bitfield_access(words: Words) -> str:
     events=events.set_bits,
 )
 def do_bitfield(context: Context, words: Words) -> object:
-    store, key, steps = context.store, words[1], _read_steps(words)
+    store, key, steps = context.store, words[1], _read_steps(context.store, words)
     answer = _read_only(store, key, steps)
     if answer is not NotImplemented:
         return answer

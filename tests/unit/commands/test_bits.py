@@ -5,10 +5,11 @@ import pytest
 from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._commands.data import bits
 from pyraft_fast._commands.spec import declared
+from pyraft_fast._store import rules
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError
-from tests.unit.commands.fake_node import FakeNode
+from tests.unit.commands.fake_node import FakeNode, at_level
 
 
 @pytest.mark.parametrize(
@@ -16,13 +17,22 @@ from tests.unit.commands.fake_node import FakeNode
     [
         ["setbit", "k", str(8 * BULK_BYTES_MAX), "1"],
         ["bitfield", "k", "SET", "u8", f"#{BULK_BYTES_MAX}", "1"],
-        ["bitfield", "k", "INCRBY", "u8", str(2**63 - 1), "1"],
+        ["getbit", "k", str(2**32 - 1)],
     ],
 )
-def test_a_bit_behind_the_largest_string_is_refused(node: FakeNode, command: list[str]) -> None:
-    with pytest.raises(CommandError, match="bit offset is not an integer or out of range"):
+def test_a_bit_behind_the_largest_string_is_refused(command: list[str]) -> None:
+    node = at_level(rules.NAMED_BIT_LIMIT)
+    with pytest.raises(CommandError, match=f"the largest is {8 * BULK_BYTES_MAX - 1}, .* 64 MiB"):
         node.run(*command)
     assert "k" not in node.data
+    assert node.run("getbit", "k", str(8 * BULK_BYTES_MAX - 1)) == 0
+
+
+@pytest.mark.parametrize(("level", "offset"), [(13, -1), (13, 2**32), (13, 2**63 - 1), (12, 2**30)])
+def test_other_offsets_and_earlier_levels_get_the_error_of_redis(level: int, offset: int) -> None:
+    node = at_level(level)
+    with pytest.raises(CommandError, match="bit offset is not an integer or out of range"):
+        node.run("bitfield", "k", "INCRBY", "u8", str(offset), "1")
 
 
 def test_a_bitmap_is_not_decoded_for_each_bit(node: FakeNode) -> None:
