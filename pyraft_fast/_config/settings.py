@@ -525,7 +525,7 @@ class Settings:
     )
     export_partial: bool = _setting(
         "--export-partial",
-        "let an RDB export leave out the keys that Redis cannot hold",
+        "let an RDB export leave out machines, and keys that Redis cannot hold",
         _yes_no,
         "export-partial",
         changes=True,

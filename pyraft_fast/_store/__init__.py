@@ -12,7 +12,7 @@ deadlines, and the time of the current log entry. The store of database 0 owns a
     logged commands    words, targets
     expiry             field_expiry, ttl_pause
     rolling upgrades   agreement, rules, behaviour
-    snapshots          codes, stream_codes, aliases; for restored backups, counters and kinds
+    snapshots          codes, stream_codes, aliases; for restores and recoveries, counters and kinds
     Redis' features    watches, scans, script_cache, script_limits, libraries, rng
     this node's own    channels, observers
     plain handlers     value_check, handler_checker, mistakes, handler_warnings, unstorable,

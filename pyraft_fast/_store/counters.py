@@ -1,4 +1,4 @@
-"""Moves the counters of the built-in machines forward when a backup is restored.
+"""Moves the counters of the built-in machines forward, after a restore or a recovery.
 
 Other systems remember lock tokens, configuration versions and job ids. If the backup has token 7
 and the cluster went on to issue 9, a storage server would reject the restored cluster's token 8.
@@ -7,23 +7,37 @@ microseconds. No counter advances faster than that clock, so this also works whe
 is restored twice. The numbers stay below 2**53 until the year 2255.
 
 `restore` runs without the user's program, so we edit the items as `machines._state.tables` stores
-them. `kinds` says which machines these are.
+them. `kinds` says which machines these are. `recover` has only a log, whose data are not known
+before it is applied. So it appends the command RAISE, with which each node makes the same edits.
 
 An item that is a record, such as a lock's holder, is a msgpack map of its fields. `floor` is the
 number from which a counter is to continue.
 """
 
+import time
 from collections import defaultdict
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.codes import PLAIN
-from pyraft_fast._store.kinds import SPARE
+from pyraft_fast._store.computed import Executor, outdate
+from pyraft_fast._store.kinds import SPARE, read_kinds
+from pyraft_fast._store.results import StoreChange, store_change
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Words
+
+RAISE: Final = "raise counters"  # a system command, whose argument is the floor
 
 Item = tuple[Any, int, Any, int | None]  # key, type code, value, deadline
 State = defaultdict[str, dict[str, Item]]  # a machine's items by dict name; "" has the other fields
+
+
+def floor_after(time_ms: int) -> int:
+    """Return where counters continue, for data whose last entry has this time."""
+    return max(time.time_ns() // 1000, time_ms * 1000)
 
 
 def _set(items: dict[str, Item], key: object, value: object) -> None:
@@ -116,3 +130,51 @@ def advanced(state: State, counter: Counter, floor: int) -> State | None:
         return None
     _set(changed[""], counter.field, value)
     return changed
+
+
+class RaisingNode(Protocol):
+    """A node that applies RAISE."""
+
+    @property
+    def store(self) -> Store: ...
+    def log_warn(self, msg: str) -> None: ...
+
+
+def do_raise(executor: Executor, node: RaisingNode, words: Words) -> None:
+    """Apply `RAISE floor`. It goes by the catalog alone, since nodes may have other programs."""
+    for machine, entry in sorted(node.store.databases.enter(MACHINES).data.pairs()):
+        kinds = read_kinds(entry).kinds
+        if kinds is not None and kinds.machine not in COUNTERS:
+            continue
+        before = _state_of(node.store, machine)
+        after = None if kinds is None else advanced(before, COUNTERS[kinds.machine], words[1])
+        if after is None:
+            node.log_warn(
+                f"the recovery could not raise the counters of {machine}; if it is a Locks, Queue "
+                "or Config, it may issue numbers a second time"
+            )
+        else:
+            executor.store([*_changes(machine, before, after)])
+    outdate(node.store)
+
+
+def _state_of(store: Store, machine: str) -> State:
+    state: State = defaultdict(dict)
+    for name in store.databases.store_names_of(machine):
+        part = store.databases.enter(name)
+        for key, stored in part.data.pairs():
+            state[name.partition(".")[2]][key] = (key, PLAIN, stored, part.deadlines.get(key))
+    return state
+
+
+def _changes(machine: str, before: State, after: State) -> Iterator[StoreChange]:
+    """Yield the differences as a write would log them."""
+    for part, items in sorted(after.items()):
+        old = before[part]
+        changed = [item for key, item in items.items() if item != old.get(key)]
+        values: dict[str, Any] = {key: None for key in old if key not in items}
+        values |= {key: stored for key, _, stored, _ in changed}
+        # A replaced item would lose its deadline, and its lock would be held for ever.
+        deadlines = {key: deadline for key, _, _, deadline in changed if deadline is not None}
+        if values:
+            yield store_change(f"{machine}.{part}" if part else machine, values, deadlines, ())

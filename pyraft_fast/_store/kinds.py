@@ -14,6 +14,7 @@ import msgspec
 
 # During a migration, "shop.orders@spare" holds the next or previous contents of "shop.orders".
 SPARE: Final = "@spare"
+TASK_LOCK: Final = "leader-tasks"  # a reserved name, so its kind is known without a class
 
 
 class Kinds(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -25,6 +25,9 @@ from pyraft_fast._output.confirmation import confirm
 from pyraft_fast._server.groups.launcher import folder_of
 from pyraft_fast._server.groups.siblings import PORT_STEP, shifted
 from pyraft_fast._storage.lock import lock_folder
+from pyraft_fast._store.agreement import NEEDS_RELEASE
+from pyraft_fast._store.computed import system_command
+from pyraft_fast._store.counters import RAISE, floor_after
 from pyraft_fast.errors import ConfigError, StartError
 
 DESCRIPTION: Final = """\
@@ -115,13 +118,22 @@ def _recover(
             return 0
         _confirm(nid, args.yes, out, terminal)
         cluster = recovered_cluster_id(random.SystemRandom())
-        backup = rescue.rescue(survivor, cluster, addr)
+        backup = rescue.rescue(survivor, cluster, addr, commands=_first_commands(survivor))
         out.write(f"\nNode {nid} is now the one member of cluster {cluster:016x}.\n")
         _print_next_steps(folder, nid, backup, flags, out, addr)
         return 0
     finally:
         if lock >= 0:
             os.close(lock)
+
+
+def _first_commands(survivor: Survivor) -> list[bytes]:
+    """The commands that precede all of the new cluster's, whatever its level.
+
+    Release 0.12 does not know the second. It stops at the first, whose name tells it why.
+    """
+    floor = floor_after(survivor.last_time_ms)
+    return [system_command([NEEDS_RELEASE[13]]), system_command([RAISE, floor])]
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -188,9 +200,9 @@ def report(survivor: Survivor, addr: str) -> str:
 def _warnings(survivor: Survivor) -> list[str]:
     lines = [
         "- Writes that others acknowledged and this node never received are gone for good.",
-        "- Lock tokens and job ids from those writes will be issued again. To make them jump",
-        "  ahead, back up the recovered node and restore that backup before clients return.",
-        "- So will Config versions. Restart the programs that watch a Config.",
+        "- Lock tokens, job ids and Config versions jump ahead, so that none is issued twice.",
+        "  Counters of your own go back; raise them with `pyraft-fast repair set`.",
+        "- Restart the programs that hold a lock or watch a Config.",
     ]
     if survivor.doubtful:
         lines += [

@@ -69,7 +69,14 @@ LAYERS: dict[str, set[str]] = {
     "_tools.data": SERVER
     | {"_calling.snapshots", "_config.files", "machines"}
     | {"_server", "_server.groups", "_server.zookeeper", "_tools.replay", "client", "worker"},
-    "_tools.recover": {"_config", "_config.files", "_consensus", "_server.groups", "_storage"},
+    "_tools.recover": {
+        "_config",
+        "_config.files",
+        "_consensus",
+        "_server.groups",
+        "_storage",
+        "_store",
+    },
     "_tools.repair": {"_commands", "_config", "_tools.data", "machines"},
     "_tools.sql": {"_commands", "_config", "_storage", "_tools.data", "machines", "protocol"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"}
@@ -333,7 +340,7 @@ def test_only_clients_tools_and_optional_parts_are_imported_lazily() -> None:
 
 def test_every_lazy_import_can_be_resolved() -> None:
     for path, node in nodes_of(PYTHON):
-        if getattr(node, "is_lazy", False) and name_of(path) != "_storage.inputs":  # optional zstd
+        if getattr(node, "is_lazy", False):
             module = import_module(f"pyraft_fast.{name_of(path)}".removesuffix("."))
             for alias in node.names:
                 getattr(module, alias.asname or alias.name.partition(".")[0])

@@ -21,7 +21,7 @@ refuses to start while the marker exists, and `finish` resumes from it.
 import contextlib
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pyraft_fast._base.limits import MIB, SEGMENT_BYTES
@@ -29,7 +29,7 @@ from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._consensus.log.recovery import agrees, check_joins
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
-from pyraft_fast._native._entry import KIND_CONFIG, header
+from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, header, seal
 from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
@@ -264,8 +264,11 @@ def rescue(
     disk: Disk = OS_DISK,
     make_folder: MakeFolder = os.mkdir,
     segment_bytes: int = SEGMENT_BYTES,
+    commands: Sequence[bytes] = (),
 ) -> str:
     """Replace the old files with those of the new `cluster`, and return the backup folder.
+
+    The new log ends with an entry of these encoded `commands`, if there are any.
 
     The caller must hold the node's lock, and nothing may have changed since `examine`. After a
     StorageError, either the old files are intact or `finish` can complete the job; `is_unfinished`
@@ -281,7 +284,7 @@ def rescue(
             make_folder(stage)
         try:
             _write_snapshot(survivor, cluster, stage, disk)
-            _write_log(survivor, cluster, addr, stage, disk, segment_bytes)
+            _write_log(survivor, cluster, addr, stage, disk, segment_bytes, commands)
         except OSError, RaftException:  # a full disk, most likely: leave it as it was
             with contextlib.suppress(OSError):
                 _empty(disk, stage)
@@ -342,9 +345,15 @@ def _write_snapshot(survivor: Survivor, cluster: int, stage: str, disk: Disk) ->
 
 
 def _write_log(
-    survivor: Survivor, cluster: int, addr: str, stage: str, disk: Disk, segment_bytes: int
+    survivor: Survivor,
+    cluster: int,
+    addr: str,
+    stage: str,
+    disk: Disk,
+    segment_bytes: int,
+    commands: Sequence[bytes],
 ) -> None:
-    """Write the entries after the snapshot and then the new membership, all as committed."""
+    """Write the entries after the snapshot, the new membership and `commands`, as committed."""
     identity, found = survivor.identity, survivor.snapshot
     base, base_term = (0, 0) if found is None else (found.meta.index, found.meta.term)
     old_segments = names.segments(_listed(disk, survivor.folder), identity.nid)
@@ -373,6 +382,13 @@ def _write_log(
             payload = membership.encode()
             entry = Entry.make(KIND_CONFIG, index, term, survivor.last_time_ms, payload)
             records.append(entry.record)
+        if commands:
+            index += 1
+            time_ms, payload = survivor.last_time_ms, b"".join(commands)
+            session = 0, 0, 0  # none, so that it cannot be taken for a repeat
+            records.append(
+                seal(KIND_COMMANDS, index, term, time_ms, *session, len(commands), payload)
+            )
         wal.append(HardState(term, identity.nid, survivor.last), records)
         wal.sync()
         wal.append(HardState(term, identity.nid, index), [])

@@ -37,9 +37,9 @@ from pyraft_fast._server.groups.interface import (
     TopologyView,
     group_logs,
 )
-from pyraft_fast._server.process.restored_machines import TASK_LOCK
 from pyraft_fast._server.replica.replica import Replica
 from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.kinds import TASK_LOCK
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.future import Future

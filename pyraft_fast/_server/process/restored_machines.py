@@ -20,32 +20,17 @@ begins a new store, and its key is that store's name. Redis' databases have numb
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final
 
 import msgspec
 
-from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
+from pyraft_fast._server.snapshots.machine_stores import is_machine_title
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.codes import DATABASE, PLAIN
 from pyraft_fast._store.counters import COUNTERS, Item, State, advanced
-from pyraft_fast._store.kinds import Kinds, RecordedKinds, read_kinds, split_store_name
+from pyraft_fast._store.kinds import TASK_LOCK, Kinds, RecordedKinds, read_kinds, split_store_name
 from pyraft_fast._store.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
 
-TASK_LOCK: Final = "leader-tasks"  # a reserved name, so its kind is known without a class
 type KindsOf = Callable[[str, int], Kinds | None]  # by a machine's name and version
-
-
-def is_machine_title(store_name: str) -> bool:
-    """Whether a store has a machine's live data, as opposed to the node's own bookkeeping.
-
-    Names with "@" or ":" are ours, such as "@machines", or a migration's copy "orders.items@spare".
-    The other three stores hold the replies that make clients' retries safe.
-    """
-    return (
-        "@" not in store_name
-        and ":" not in store_name
-        and store_name not in (SESSIONS, ANSWERS, HASHES)
-    )
 
 
 class Unadjusted(msgspec.Struct):

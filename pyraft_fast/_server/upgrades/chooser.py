@@ -11,6 +11,7 @@ In the last two, it still stalls if an entry's outcome differs from that of the 
 """
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.acl.entries import do_change as do_change_users
@@ -42,6 +43,7 @@ from pyraft_fast._store.agreement import (
     unpinned,
 )
 from pyraft_fast._store.computed import PART, do_part
+from pyraft_fast._store.counters import RAISE, do_raise
 from pyraft_fast._store.databases import COUNT
 from pyraft_fast._store.entries import do_count, do_full_check, do_repair, do_resume
 from pyraft_fast._store.full_checks import FULL_CHECK
@@ -83,6 +85,7 @@ class Chooser:
         self._disk = system.disk
         self._announcer = announcer
         self._owner = owner
+        self._system = SYSTEM | {RAISE: partial(do_raise, announcer.machines.executor)}
         self.foreign: dict[str, HandlerVersion] = {}  # agreed on, and not in this program
         # By key: the versions that the log has run since the last snapshot began, and that a
         # restart would therefore need.
@@ -262,7 +265,7 @@ class Chooser:
         """
         agreement = self._host.store.agreement
         if target == SYSTEM_TARGET:
-            return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
+            return self._step(name) if name.startswith(MIGRATE) else self._system.get(name)
 
         low = name.lower()
         key = key_of(target, low)

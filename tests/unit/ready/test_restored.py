@@ -1,5 +1,7 @@
 """Numbers that other systems remember never go back when a backup is restored."""
 
+import io
+import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
@@ -10,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.msgpack import decode
 
-from pyraft_fast import Machine, Timers, write
+from pyraft_fast import Machine, Node, Timers, write
 from pyraft_fast._server.process.restore import Backup, finish_adjusting, install_backup
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import snapshot
@@ -20,6 +22,7 @@ from pyraft_fast._store.agreement import Agreement, HandlerVersion
 from pyraft_fast._store.codes import DATABASE
 from pyraft_fast._store.kinds import Kinds
 from pyraft_fast._store.timer_holds import clock_correction
+from pyraft_fast._tools import recover
 from pyraft_fast.errors import StartError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._classes.timers import Timer
@@ -218,3 +221,31 @@ def test_only_timers_keep_the_correction_of_their_clock(tmp_path: Path, has_kind
         for item in snapshot.read_items(NodeFile.LOAD.path(str(tmp_path), "new"))
         if item.key in expected
     }
+
+
+def test_counters_rise_with_a_recovery(tmp_path: Path) -> None:
+    def node_in(folder: str) -> Node:
+        return Node("1", "127.0.0.1:0", folder=str(tmp_path / folder), machines=MACHINES)
+
+    with node_in("lost") as node:
+        draw(node.sync, "a")
+        node.sync[Mail].done(node.sync[Mail].put_many(["cancelled", "b"])[0], 0)
+        node.sync[Locks].take("short", "ann", 0.01)
+        node.sync[Lookalike].set()
+    shutil.copytree(tmp_path / "lost", tmp_path / "behind")
+    with node_in("lost") as node:
+        before = draw(node.sync, "c")
+
+    assert recover.run(["--dir", str(tmp_path / "behind"), "--yes"], io.StringIO()) == 0
+    with node_in("behind") as node:
+        calls = node.sync
+        assert calls[Config].newer(before[1]).values == {"a": "v"}
+        after = draw(calls, "d")
+        assert all(old < new < 2**53 for old, new in zip(before, after, strict=True))
+        assert calls[Locks].take("a", "bob") is None
+        assert calls[Locks].take("a", "ann") > before[0]
+        assert calls[Locks].take("short", "bob", wait=5)  # its lease has kept its deadline
+        assert [job.body for job in calls[Mail].take_many(9)] == ["a", "b", "d"]
+        assert calls[Lookalike].set() == 2
+    with node_in("behind") as node:  # a replay gives the same numbers
+        assert node.sync[Mail].put("e") == after[2] + 1

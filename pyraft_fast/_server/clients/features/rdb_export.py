@@ -6,13 +6,13 @@ replication: `$EOF:<marker>`, the file, and the marker again. If the child fails
 missing and the client reports an error. No stream of writes follows, so replicas are turned away.
 
 The protocol has no place for a warning. So the child first looks for keys that Redis cannot hold,
-and sends an error in place of the file if it finds any.
+and for machines with data. It sends an error in place of the file if it finds any.
 """
 
 import os
 import secrets
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from itertools import islice
 from typing import BinaryIO, Final, cast
@@ -30,6 +30,7 @@ from pyraft_fast._server.clients.connections.connection import Connection, conne
 from pyraft_fast._server.clients.connections.parked import ParkedReply
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
+from pyraft_fast._server.snapshots.machine_stores import machines_with_data
 from pyraft_fast._server.snapshots.stall_watch import StallWatch
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import Reply, Words, option
@@ -166,18 +167,21 @@ def _entries(store: Store) -> Iterator[Entry]:
     )
 
 
-def _refusal(entries: Iterable[Entry]) -> CommandError | None:
-    """The error that names some of the keys that Redis cannot hold, if there are any."""
-    unfit = (key for key in entries if isinstance(key, Key) and key.trouble)
+def _refusal(store: Store) -> CommandError | None:
+    """The error that names some of the data that Redis cannot hold, if there are any."""
+    unfit = (key for key in _entries(store) if isinstance(key, Key) and key.trouble)
     examples = [
         f"{key.name!a:.100} in database {key.database} ({key.trouble})"
         for key in islice(unfit, KEYS_SHOWN)
     ]
-    if not examples:
+    lacking = [f"some keys, such as {', '.join(examples)}"] if examples else []
+    if machines := machines_with_data(store):
+        lacking.append(f"the data of machines ({', '.join(sorted(machines))})")
+    if not lacking:
         return None
     return CommandError(
-        f"Redis cannot hold some keys, such as {', '.join(examples)}. `pyraft-fast backup` saves "
-        "all keys. To export only the others, send CONFIG SET export-partial yes to this node"
+        f"Redis cannot hold {', nor '.join(lacking)}. `pyraft-fast backup` saves everything. To "
+        "export only the rest, send CONFIG SET export-partial yes to this node"
     )
 
 
@@ -187,7 +191,7 @@ def _write(store: Store, form: str, is_partial: bool, file: BinaryIO) -> int:
     If the node dies, the next write fails, which ends the child too.
     """
     detach(file.fileno())  # close all other inherited files
-    if not is_partial and (refusal := _refusal(_entries(store))):
+    if not is_partial and (refusal := _refusal(store)):
         file.write(encode(refusal, 2))
         file.flush()
         return 0

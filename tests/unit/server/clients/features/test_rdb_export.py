@@ -1,10 +1,13 @@
 """An export leaves out keys only if it is told to."""
 
 import re
+import socket
 from unittest.mock import MagicMock
 
 import pytest
+from redis import Redis
 
+from pyraft_fast import Machine, Node, write
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._rdb.files import read_file
 from pyraft_fast._rdb.reader import RdbReader
@@ -40,6 +43,31 @@ def test_an_export_fails_for_keys_that_redis_cannot_hold(node) -> None:
         client.send("SYNC")
         _, _, data = client.file.read().partition(b"\r\n")
     assert [key.name for key in read_file(RdbReader(data))] == [*map(str, EXPORTED)]
+
+
+class Orders(Machine):
+    items: dict[str, str]
+    count: int = 0
+
+    @write
+    def add(self, id: str) -> None:
+        self.items[id] = "pen"
+
+
+def test_an_export_fails_once_a_machine_has_data(tmp_path) -> None:
+    def export() -> bytes:
+        with socket.create_connection(("127.0.0.1", node.port), 30) as client:
+            client.sendall(b"SYNC\r\n")
+            return client.makefile("rb").readline()
+
+    with Node("1", "127.0.0.1:0", folder=str(tmp_path), machines=[Orders]) as node:
+        assert export().startswith(b"$EOF:")
+        node.sync[Orders].add("a")
+        refusal = export().decode()
+        assert "the data of machines (orders)" in refusal
+        with Redis("127.0.0.1", node.port) as client:
+            client.execute_command(re.search(r"CONFIG SET \S+ yes", refusal)[0])
+        assert export().startswith(b"$EOF:")
 
 
 @pytest.mark.parametrize("name", [1, b"1"])
