@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 
 from pyraft_fast._legacy.machines.released import keep_for_replays
 from pyraft_fast.errors import CommandError
+from pyraft_fast.ready.config import Config
 from pyraft_fast.ready.limits import Limits, Use, Used
 from pyraft_fast.ready.locks import Holder, Locks
 from pyraft_fast.ready.queue import Job, Queue
@@ -163,6 +164,7 @@ class OldSchedule:
         return True
 
 
+keep_for_replays(Config, object, {"last_forgotten"})  # its writes are unchanged
 keep_for_replays(Limits, OldLimits, {"further_used", "window_lengths"})
 keep_for_replays(Locks, OldLocks, {"withdrawn_owners"})
 keep_for_replays(

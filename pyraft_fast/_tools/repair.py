@@ -19,6 +19,7 @@ from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._output.confirmation import confirm
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._output.redaction import MASK
+from pyraft_fast._store.timer_holds import with_clock_reset
 from pyraft_fast._store.words import raw, syntax_error
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
@@ -42,6 +43,7 @@ from pyraft_fast.machines._versions.schema import TABLE
 
 PAGE_BYTES: Final = 1 << 20  # a request for missing items ends early after this much
 LINES_SHOWN: Final = 40  # of missing items
+KEYS_SHOWN: Final = 10  # of missing timers
 USAGE: Final = """\
 %(prog)s set MACHINE FIELD [KEY] VALUE
        %(prog)s delete MACHINE FIELD KEY...
@@ -57,13 +59,18 @@ EPILOG: Final = f"""\
   pyraft-fast repair delete shop orders 7 8
   pyraft-fast repair copy shop orders --from today.backup     all items that are missing
   pyraft-fast repair copy shop orders 7 --from new            this one, even if it exists
+  pyraft-fast repair copy shop timers --from new              missing timers that are not due yet
+
+Parts that you do not name stay, at any depth. In an inner dict, `null` removes a key, unless None
+is a valid value there. A list is replaced; to change one element, write {{"2": ...}} in its place.
 
 Write keys and values as a Redis client would, and `null` for None. An item that exists keeps its
 deadline. One that is copied back gets the deadline that it had, unless that has passed.
 
 The items that you name, up to {ITEMS_MAX}, change together or not at all. Missing items are copied
 in steps, and those that are refused are listed. None of your methods runs, so correct related
-items yourself.
+items yourself. Ready-made machines and the ZooKeeper tree refuse repairs, and name their own
+commands.
 
 The user needs the commands RAFT.STATE and MACHINE.{REPAIR.upper()}, which are in @admin, and
 access to the machine's name as a key.
@@ -175,6 +182,8 @@ class Repair:
         return items
 
     def _copy(self, source: StoredMachine, name: str, stored: Any) -> tuple[bytes, bytes]:
+        if self._stored_name in source.timer_fields:
+            stored = with_clock_reset(stored, source.shift_ms)
         return raw(name), encode(Copy(stored, source.end_ms_of(self._stored_name, name)))
 
     def write(self, changes: Sequence[Change]) -> None:
@@ -261,7 +270,30 @@ def carry_out(
             _write(repair, changes, is_for_missing, out)
     finally:
         out.writelines(f"left out {line}\n" for line in outcome.refused)
+    if source is not None:
+        out.writelines(_missing_timers(command, args, source))
     return int(bool(outcome.refused))
+
+
+def _missing_timers(
+    command: Command, args: argparse.Namespace, source: StoredMachine
+) -> Iterator[str]:
+    """Yield lines about the source's timers that the cluster lacks, which items may rely on."""
+    for stored_name in source.timer_fields:
+        attribute = source.display.attributes.get(stored_name, stored_name)
+        if attribute == args.field or not source.count_of(stored_name):
+            continue
+        title = f"{args.machine}.{attribute}"
+        try:
+            missing = Repair(command, Action.COPY, args.machine, attribute).preview_missing(source)
+        except CommandError as error:
+            yield f"the source has timers in {title}, which cannot be compared: {error}\n"
+            continue
+        if missing:
+            keys = ", ".join(change.key for change in missing[:KEYS_SHOWN])
+            more = ", ..." * (len(missing) > KEYS_SHOWN)
+            yield printable(f"{title} lacks {len(missing):,} of the source's timers: {keys}{more}")
+            yield f"\nto copy them back, repeat this with `{attribute}` as the field and no keys\n"
 
 
 def _preview(

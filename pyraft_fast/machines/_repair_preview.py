@@ -6,14 +6,17 @@ secrets. The plan is msgpack, and the reply is JSON.
 
 import json
 from base64 import b64encode
-from typing import Any
+from itertools import islice
+from typing import Any, Final
 
 import msgspec
 
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.repairs import ITEMS_MAX, MISFITS, Action, RepairedField
-from pyraft_fast.machines._state_report import shown_json
+from pyraft_fast.machines._classes.timer_table import TimerTable
+from pyraft_fast.machines._repair_times import check_zones, times_in
+from pyraft_fast.machines._state_report import masked_timer, shown_json
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses
@@ -21,6 +24,8 @@ from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.renewal import items_in
 from pyraft_fast.machines._versions.schema import TABLE, Type
+
+ITEMS_COMPARED: Final = 1000  # to learn which kind of times a dict holds
 
 
 class Plan(msgspec.Struct):
@@ -106,12 +111,12 @@ def _shown_key(field: RepairedField, name: str) -> str:
 
 def _change(field: RepairedField, plan: Plan, name: str, word: bytes) -> dict[str, Any]:
     """Describe the change to one item. It is empty for an item that the plan leaves out."""
+    field.check(plan.action)
     form, before = field.form, field.stored(name)
     change: dict[str, Any] = {"stamp": field.stamp(name)}
     if before is not None:
         is_readable = form.can_fetch(before)
-        shown = shown_json(form, form.fetch(before)) if is_readable else b'"(unreadable)"'
-        change["before"] = shown.decode()
+        change["before"] = _shown(field, form.fetch(before)) if is_readable else '"(unreadable)"'
     if plan.action is Action.DELETE:
         if before is None:
             raise CommandError("there is no such item")
@@ -122,8 +127,38 @@ def _change(field: RepairedField, plan: Plan, name: str, word: bytes) -> dict[st
         if plan.is_for_missing:
             return {}
         raise CommandError("it has expired since")
+    if plan.is_for_missing and isinstance(field.table, TimerTable):
+        due = field.table.due_time(new.value)
+        if field.ms_until(round(due.timestamp() * 1000)) <= 0:
+            raise CommandError(
+                f"it was due at {due.isoformat(timespec='seconds')}, and may have run; to run it "
+                "now, name its key"
+            )
     try:
         after = form.keep(new.value, None, True)
     except MISFITS as error:
         raise field.misfit(error) from None
-    return change | {"after": shown_json(form, new.value).decode(), "is_same": after == before}
+    if plan.action is Action.SET:
+        _check_times(field, name, before, after)
+    return change | {"after": _shown(field, new.value), "is_same": after == before}
+
+
+def _shown(field: RepairedField, value: Any) -> str:
+    shown = shown_json(field.form, value).decode()
+    if isinstance(field.table, TimerTable) and value.command in field.table.secret_commands:
+        return json.dumps(masked_timer(json.loads(shown)))
+    return shown
+
+
+def _check_times(field: RepairedField, name: str, before: Any, after: Any) -> None:
+    """Refuse a time, in the value or as a new key, whose kind differs from the stored ones."""
+    form, table = field.form, field.table
+    first = () if table is None else islice(table.in_order(), ITEMS_COMPARED)
+    names = [other for other in first if other != name]
+    if new := times_in(form, [after]):
+        check_zones(new, times_in(form, [before]), times_in(form, map(field.stored, names)))
+    if table is not None and before is None:
+        key_form = table.key_form
+        keys = (key_form.keep(table.key_of(one)) for one in (name, *names))
+        if new := times_in(key_form, [next(keys)]):
+            check_zones(new, {}, times_in(key_form, keys))

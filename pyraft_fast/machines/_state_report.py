@@ -151,7 +151,7 @@ def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[st
     if secret_commands := _secret_commands(table):
         for pair, timer in zip(items, values, strict=True):
             if timer.command in secret_commands:
-                pair[1] = _masked_timer(pair[1])
+                pair[1] = masked_timer(pair[1])
 
     end = offset + len(items)
     return {
@@ -167,7 +167,8 @@ def _secret_commands(table: StoredDict) -> set[str]:
     return table.secret_commands if isinstance(table, TimerTable) else set()
 
 
-def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
+def masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
+    """A timer as it is shown, without the arguments of its write, which takes a secret."""
     if isinstance(timer, str):  # `shown_json` has cut it to a text, which may show the arguments
         return MASK
     masked = {**timer, "arguments": MASK}

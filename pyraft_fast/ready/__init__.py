@@ -31,8 +31,9 @@ Drop `is_upgraded`, `check_upgraded` and the comparisons with `store.level`, and
 the higher level. A *level* says which release's rules a part of the log follows, and these checks
 keep the earlier behaviour in replays of old logs.
 
-Import `Machine`, `read` and `write` from `pyraft_fast`. A restore raises the tokens and ids only of
-the originals and their subclasses, so you must do that yourself for a copy.
+Import `Machine`, `read` and `write` from `pyraft_fast`. Drop the attributes that begin with
+`__raft`. A restore or a recovery then leaves the copy's tokens and ids alone, so you must raise
+them yourself, and `pyraft-fast repair` can change its fields.
 
 If you change one here
 ----------------------
@@ -46,7 +47,7 @@ docstring is its help in COMMAND DOCS.
 # In these modules, `self._work.store.level` is the cluster's level, and each constant in `rules` is
 # the level at which one behaviour begins. `self.now` is the time of the running command.
 from pyraft_fast._legacy import ready as _old_writes  # noqa: F401  # registers them for replays
-from pyraft_fast.ready.config import Changed, Config, News, Value
+from pyraft_fast.ready.config import Changed, Config, Forgotten, News, Value
 from pyraft_fast.ready.limits import Limits, Use
 from pyraft_fast.ready.lock import Lock, LockLost, NotFree
 from pyraft_fast.ready.locks import Holder, Locks
@@ -56,6 +57,7 @@ from pyraft_fast.ready.schedule import Run, Schedule
 __all__ = [
     "Changed",
     "Config",
+    "Forgotten",
     "Holder",
     "Job",
     "Limits",

@@ -10,7 +10,7 @@
 A watcher asks for the changes since the last version it saw, so it catches up after a disconnect.
 
 One counter numbers all changes, and only the latest change of each name is kept. A removed name
-stays, with the value None, because a watcher may ask about it at any later time:
+stays until `forget_removed`, with the value None, because a watcher may ask about it at any time:
 
     set("a", "x"), set("b", "y"), remove("a")     versions 1, 2 and 3
     newer(1)                                      News(3, {"b": "y", "a": None})
@@ -19,7 +19,8 @@ stays, with the value None, because a watcher may ask about it at any later time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pyraft_fast.errors import RaftException
+from pyraft_fast._store import rules
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._classes.machine import Machine, read, write
 
 
@@ -45,20 +46,28 @@ class Changed(RaftException):
     code = "CHANGED"
 
 
+class Forgotten(RaftException):
+    """The watcher has missed the removal of a name that has been forgotten since."""
+
+    code = "FORGOTTEN"
+
+
 class Config(Machine):
     """Named values with version numbers.
 
     Each name has its own version. For `expected`, pass the one from `get`, not that of `newer`. A
-    watcher whose version is ahead of the node's, as after `recover`, gets all values again.
+    watcher whose version is ahead of the node's gets all values again.
     """
 
     # The catalog of machines records this name for the tool that restores a backup. That tool
     # raises `version`, so that the versions issued after the backup are not issued again.
     __raft_kind__ = "Config"
+    __raft_instead_of_repair__ = "change a value with {0}.SET or {0}.REMOVE"
 
     entries: dict[str, Value]
     names: dict[int, str]  # each name, under its latest version
     version: int = 0  # the number of the latest change
+    last_forgotten: int = 0  # the version of the latest removal whose name is gone
 
     @write
     def set(self, name: str, value: str, expected: int | None = None) -> int:
@@ -69,6 +78,21 @@ class Config(Machine):
     def remove(self, name: str, expected: int | None = None) -> int:
         """Removes a value and notifies watchers; returns the new version."""
         return self._set(name, None, expected)
+
+    @write(grows=False)
+    def forget_removed(self) -> int:
+        """Erases the names that have been removed; returns their number.
+
+        A watcher that has yet to hear of one of those removals gets `Forgotten`.
+        """
+        if self._work.store.level < rules.FORGOTTEN_NAMES:  # an older node would not tell it
+            raise CommandError("this needs release 0.13 on all nodes, and then RAFT.UPGRADE")
+        removed = [name for name, entry in self.entries.items() if entry.value is None]
+        for name in removed:
+            version = self.entries.pop(name).version
+            del self.names[version]
+            self.last_forgotten = max(self.last_forgotten, version)
+        return len(removed)
 
     def _set(self, name: str, value: str | None, expected: int | None) -> int:
         known = self.entries.get(name)
@@ -91,10 +115,15 @@ class Config(Machine):
     @read(waits=True)
     def newer(self, version: int = 0, wait: float | None = 0) -> News:
         """Returns the changes since `version`, waiting up to `wait` seconds for one."""
-        # A watcher that is ahead may have seen changes that `recover` has lost. Their versions
-        # will be issued again, so it must start over. After a stale read, that only repeats values.
+        # A watcher that is ahead may come from another cluster, so it must start over. After a
+        # stale read, that only repeats values.
         if version > self.version:
             version = 0
+        if 0 < version < self.last_forgotten:
+            raise Forgotten(
+                f"names that were removed after version {version} have been forgotten; drop your "
+                "values, and ask for all with version 0"
+            )
 
         if version == self.version:
             # This never returns. The read starts again after a change, or answers `otherwise`.

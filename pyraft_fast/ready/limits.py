@@ -69,6 +69,8 @@ class Limits(Machine):
     repeat `use` or `give_back` yourself, it counts twice.
     """
 
+    __raft_instead_of_repair__ = "lower a count with {0}.GIVE_BACK, or erase it with {0}.RESET name"
+
     # The counters are in two tables, because release 0.6 knows only `used`, with one for each name.
     # The other two fields stay empty until the cluster `is_upgraded` to release 0.7, since a leader
     # of 0.6 would not keep them up to date.
@@ -106,6 +108,16 @@ class Limits(Machine):
         for used in usages:
             used.amount = max(0, used.amount - amount)
         return max((used.amount for used in usages), default=0)
+
+    @write(grows=False)
+    def reset(self, name: str) -> bool:
+        """Erases a name with all its counts; false if it has none."""
+        windows = self._windows_of(name)
+        for window in windows:
+            table, key = self._usage_at(name, window)
+            del table[key]
+        self.window_lengths.pop(name, None)
+        return bool(windows)
 
     @read
     def amount(self, name: str, seconds: float | None = None) -> int:

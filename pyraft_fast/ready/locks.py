@@ -45,6 +45,7 @@ class Locks(Machine):
     # subclass. The restore raises `last_token`, or tokens issued after the backup would be issued
     # again.
     __raft_kind__ = "Locks"
+    __raft_instead_of_repair__ = "free a lock with {0}.RELEASE name owner"
 
     holders: Leases[str, Holder]  # by the lock's name; a free lock has no item
     last_token: int = 0  # one counter for all locks, so that a free lock needs no storage

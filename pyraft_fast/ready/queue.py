@@ -84,6 +84,10 @@ class Queue(Machine):
     # subclass. Job ids that were issued after the backup must not be issued again. So the restore
     # moves the new jobs to `again`, and raises the counters `last` and `begun` below.
     __raft_kind__ = "Queue"
+    __raft_instead_of_repair__ = (
+        "remove a job with {0}.DONE id attempt, where the attempt is 0 for a job that nobody has "
+        "taken, and add one with {0}.PUT"
+    )
 
     jobs: dict[int, Job]  # jobs with attempts left
     failed: dict[int, Job]  # jobs in or past their last attempt

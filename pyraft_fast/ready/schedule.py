@@ -77,6 +77,10 @@ class Schedule(Machine):
     `move=False`, or every restart would postpone the job.
     """
 
+    __raft_instead_of_repair__ = (
+        "remove a job with {0}.CANCEL name, or plan it anew with {0}.AT or {0}.EVERY"
+    )
+
     runs: dict[str, Run]
     awake: dict[str, bool]  # jobs that can be claimed
     asleep: dict[str, int]  # all others, with their key in `slots`

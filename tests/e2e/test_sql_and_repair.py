@@ -86,6 +86,10 @@ def test_repairs_reach_the_feed_and_the_log_without_their_secrets(
         ["set", "pins", "ann", "(redacted)"],
     ]
     assert ["copy", "orders", "1", {"code": "a"}] in listed
+    effects = [json.loads(line)["took_effect"] for line in logged.splitlines()[:-1]]
+    assert effects == [True, True, True, False, True, False]  # the copy of both, and then of each
+    _, logged = command("log", tmp_path / "n1", "--grep", "repair")
+    assert (logged.count("(took effect)"), logged.count("(had no effect)")) == (4, 2)
 
 
 def test_an_item_from_a_restored_folder_keeps_its_deadline(node: RaftNode, tmp_path: Path) -> None:

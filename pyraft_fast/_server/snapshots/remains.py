@@ -8,6 +8,9 @@
     a migration's copies and error    likewise
     keys of slots that move           likewise
     pieces of a write's results       likewise
+    names removed from a Config       likewise
+    withdrawn takes and runs          the tool waits for those of Locks, and reports those that stay
+    the ZooKeeper tree's last events  the tool waits until the port has cleared them
     deadlines and watches             nothing: they end with their keys
     repairs and stopped scripts       nothing: they have only the names of commands and nodes
 
@@ -19,15 +22,17 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
+import msgspec
+
 from pyraft_fast._server.groups.interface import Router
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.computed import ID, PARTS
 from pyraft_fast._store.databases import Databases
-from pyraft_fast._store.kinds import SPARE, read_kinds
+from pyraft_fast._store.kinds import SPARE, RecordedKinds, read_kinds
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.timer_holds import ALL, holds_of
 
-ANSWERS_WAIT_MS_MAX: Final = 120_000  # covers callers whose timeout is up to a minute
+WAIT_MS_MAX: Final = 120_000  # covers callers whose timeout is up to a minute
 ANSWERS: Final = (
     "answers are kept for retries, because their callers have long timeouts or are blocked; close "
     "those clients, or wait"
@@ -44,17 +49,19 @@ class Remains(NamedTuple):
 def survey(
     store: Store, router: Router, timer_counts: list[dict[str, Any]], now_ms: int
 ) -> tuple[int, list[Remains]]:
-    """Return the milliseconds for which answers are worth waiting, and all remains."""
+    """Return the milliseconds for which remains are worth waiting, and all of them."""
     databases = store.databases
     answers = databases.once.needed_answers(now_ms)
-    wait_ms = max((ms for ms in answers.values() if ms <= ANSWERS_WAIT_MS_MAX), default=0)
+    waits_ms = [*answers.values()]
 
-    found = [*_of_timers(databases, timer_counts), *_of_machines(databases)]
+    found = [*_of_timers(databases, timer_counts), *_of_machines(databases), *_of_tree(databases)]
+    for machine, entry in databases.enter(MACHINES).data.pairs():
+        found += _of_ready_machine(databases, machine, read_kinds(entry), waits_ms)
     if answers:
         found.append(Remains(ANSWERS, [*map(_mark, answers)]))
     if router.state is not None and router.state.hidden:
         found.append(Remains("a move of slots has copies of keys; wait until it has ended"))
-    return wait_ms, found
+    return max((ms for ms in waits_ms if ms <= WAIT_MS_MAX), default=0), found
 
 
 def _of_timers(databases: Databases[Store], counts: list[dict[str, Any]]) -> Iterator[Remains]:
@@ -82,6 +89,47 @@ def _of_machines(databases: Databases[Store]) -> Iterator[Remains]:
     if PARTS in databases and (entry_id := databases.enter(PARTS).data.get_unpacked(ID)):
         text = "a large write of a machine was interrupted; send any write to a machine"
         yield Remains(text, [_mark(entry_id)])
+
+
+def _of_ready_machine(
+    databases: Databases[Store], machine: str, recorded: RecordedKinds, waits_ms: list[int]
+) -> Iterator[Remains]:
+    """Yield the deleted names that a machine of `ready` keeps. Adds to `waits_ms` if they go."""
+
+    def table(field: str) -> Store:
+        return databases.enter(f"{machine}.{field}")
+
+    kind = "" if recorded.kinds is None else recorded.kinds.machine
+    if kind == "Config":
+        names = [name for name, stored in table("entries").data.pairs() if _is_removed(stored)]
+        text = f"{machine} keeps removed names; send {machine.upper()}.FORGET_REMOVED"
+    elif kind == "Locks":
+        withdrawn = table("withdrawn_owners")
+        waits_ms += [withdrawn.left_ms(deadline) for _, deadline in withdrawn.deadlines.items()]
+        names = [*withdrawn.data]
+        text = f"{machine} keeps the names of owners that have given up; wait a minute"
+    elif {"runs", "withdrawn_runs"} <= recorded.schema.keys():  # a Schedule has no recorded kind
+        runs = table("runs").data
+        names = [key for key in table("withdrawn_runs").data if key.partition(" ")[2] not in runs]
+        text = f"{machine} keeps the names of jobs that were cancelled as they ran; wait a day"
+    else:
+        return
+    if names:
+        yield Remains(text, [*map(_mark, names)])
+
+
+def _is_removed(stored: Any) -> bool:
+    """Whether an item of `Config.entries` stands for a removed name."""
+    try:
+        return msgspec.msgpack.decode(stored)["value"] is None
+    except msgspec.DecodeError, LookupError, TypeError, ValueError:  # a subclass has another type
+        return False
+
+
+def _of_tree(databases: Databases[Store]) -> Iterator[Remains]:
+    if "zookeeper.journal" in databases and databases.enter("zookeeper.journal").data.get(""):
+        text = "the ZooKeeper tree keeps its last changed paths; run a node with --zookeeper-port"
+        yield Remains(text, [_mark(databases.enter("zookeeper").data.get("zxid"))])
 
 
 def _mark(value: object) -> int:

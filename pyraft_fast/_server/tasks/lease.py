@@ -25,6 +25,7 @@ class TaskLock(Machine, name="leader-tasks", version=1):
     """Records which node runs the leader tasks."""
 
     __raft_kind__ = "TaskLock"  # a restore moves its numbers ahead; see `_store.counters`
+    __raft_instead_of_repair__ = "to move the leader tasks, restart the node that runs them"
 
     held: Table[str, Held]  # a single item that expires with the lock
     newest: int = 0  # the last token issued

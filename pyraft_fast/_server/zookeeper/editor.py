@@ -216,11 +216,13 @@ class Editor:
         self.znodes[path], self.data[path] = znode, data
 
     def remove(self, path: str) -> None:
-        """Delete a znode that exists and has no children, whatever the ACLs say."""
+        """Delete a znode that has no children, whatever the ACLs say."""
         parent_path, _ = split(path)
-        parent = self.znodes.get(parent_path) or self._stored[parent_path]
         self.znodes[path] = self.data[path] = None
-        self.znodes[parent_path] = replace(parent, pzxid=self.zxid, children=parent.children - 1)
+        # A repair of release 0.12 may have deleted the parent. The session must still end.
+        if (parent := self._find(parent_path)) is not None:
+            children = parent.children - 1
+            self.znodes[parent_path] = replace(parent, pzxid=self.zxid, children=children)
         self.events += [(Event.DELETED, path), (Event.CHILDREN_CHANGED, parent_path)]
 
 

@@ -42,6 +42,7 @@ class TreeMirror:
         self.expiring: set[str] = set()  # containers and TTL nodes without children
         self.size_bytes = 0  # of all paths and data
         self.touched: set[int] = set()  # sessions with a sign of life; the reaper empties it
+        self.has_journal = False  # the tree still stores the paths of its latest command
         self.watches = ZkWatches()
         self._waiting: list[tuple[int, asyncio.Future[None]]] = []
 
@@ -80,6 +81,7 @@ class TreeMirror:
         self.data, self.sessions = dict(state["data"]), dict(state["sessions"])
         self.znodes, self.children, self.ephemerals, self.expiring = {}, {}, {}, set()
         self.size_bytes = 0
+        self.has_journal = any(state["journal"].values())
         self.touched = set(self.sessions)  # the gap may have hidden a touch
         for path, znode in state["znodes"].items():
             self._put(path, znode)
@@ -91,6 +93,7 @@ class TreeMirror:
         self._wake()
 
     def _apply(self, command: list[Change], journal: str) -> None:
+        self.has_journal = bool(journal)
         deleted: dict[str, Znode | None] = {}
         for change in command:
             key, value = change.key, change.value

@@ -6,7 +6,6 @@ first. The others step in a little later, since the leader may have no ZooKeeper
 """
 
 import asyncio
-import contextlib
 import itertools
 import time
 from collections.abc import Awaitable, Callable
@@ -14,7 +13,7 @@ from typing import Any, Final
 
 from pyraft_fast import Node
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
-from pyraft_fast._server.zookeeper.tree import NoSession, Tree
+from pyraft_fast._server.zookeeper.tree import Tree
 from pyraft_fast.errors import Unavailable
 
 TICK_MS: Final = 250
@@ -25,13 +24,23 @@ AT_ONCE: Final = 500  # commands, so that clients get their turn in between
 
 
 class Reaper:
-    """One node's reaper. `sync` brings the mirror up to date, or raises Unavailable."""
+    """One node's reaper. `sync` brings the mirror up to date, or raises Unavailable.
 
-    def __init__(self, node: Node, mirror: TreeMirror, sync: Callable[[], Awaitable[None]]) -> None:
+    `attempt` awaits a write, and returns False if it has failed for another reason than an outage.
+    """
+
+    def __init__(
+        self,
+        node: Node,
+        mirror: TreeMirror,
+        sync: Callable[[], Awaitable[None]],
+        attempt: Callable[[Awaitable[object]], Awaitable[bool]],
+    ) -> None:
         self._node = node
         self._tree = node[Tree]
         self._mirror = mirror
         self._sync = sync
+        self._attempt = attempt
         self._term = 0  # in which the silence was counted
         self._silent_ms: dict[int, int] = {}
 
@@ -63,7 +72,7 @@ class Reaper:
                     paths = [
                         path for path in self._mirror.expiring if znodes[path].is_expired(now_ms)
                     ]
-                    await _run_all(self._tree.remove_container, paths)
+                    await _run_all(self._remove, paths)
             except Unavailable:
                 self._silent_ms.clear()
 
@@ -78,9 +87,13 @@ class Reaper:
         return self.has_timed_out(id, GRACE_MS if self._node.is_leader else FOLLOWER_GRACE_MS)
 
     async def _close(self, id: int) -> None:
-        if self._is_overdue(id):
-            with contextlib.suppress(NoSession):  # its client came back just in time
-                await self._tree.close(id, self._mirror.sessions[id].epoch)
+        if not self._is_overdue(id):
+            return
+        if not await self._attempt(self._tree.close(id, self._mirror.sessions[id].epoch)):
+            self._silent_ms.pop(id, None)  # the next attempt comes after another timeout
+
+    async def _remove(self, path: str) -> None:
+        await self._attempt(self._tree.remove_container(path))
 
 
 async def _run_all(command: Callable[[Any], Awaitable[None]], arguments: list[Any]) -> None:

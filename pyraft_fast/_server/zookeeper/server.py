@@ -8,7 +8,7 @@ import contextlib
 import resource
 import socket
 import time
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Coroutine
 from typing import Any, Final
 
 from pyraft_fast import Node
@@ -67,7 +67,10 @@ class Server:
         """Open the port. Raises StartError."""
         self.node, self._loop = node, asyncio.get_running_loop()
         try:
-            self.tree, self._reaper = node[Tree], Reaper(node, self.mirror, self.sync)
+            self.tree, self._reaper = (
+                node[Tree],
+                Reaper(node, self.mirror, self.sync, self._attempt),
+            )
         except ConfigError:
             node.log_warn(WRONG_GROUP)
             return
@@ -131,6 +134,23 @@ class Server:
         if not task.cancelled() and task.exception() is not None and self._has_tree():
             logger.error("a task of the ZooKeeper port failed", exc_info=task.exception())
             self.node.fail("its ZooKeeper port cannot go on; see the lines above", 1)
+
+    async def _attempt(self, write: Awaitable[object]) -> bool:
+        """Await a write of our own, and return whether it has succeeded. Raises only Unavailable.
+
+        A write that fails here would fail on every node. If that ended them, the Redis port and the
+        program would be gone too.
+        """
+        try:
+            await write
+        except Unavailable:
+            raise
+        except NoSession:  # its client has come back, or another node was faster
+            return False
+        except Exception as error:
+            self.warn("a write of the ZooKeeper port has failed", repr(error))
+            return False
+        return True
 
     def _has_tree(self) -> bool:
         """Whether this node may run the tree. Like all machines, it runs only in group 0."""
@@ -197,14 +217,14 @@ class Server:
             self._handshakes -= 1
 
     async def _report_sessions(self) -> None:
-        """Tell all nodes whose clients are alive."""
+        """Tell all nodes whose clients are alive. That write also empties the tree's journal."""
         while True:
             await asyncio.sleep(REPORT_SECONDS)
             self._reporting, self.unreported = self.unreported, {}
             try:
-                if self._reporting:
+                if self._reporting or (self.mirror.has_journal and self.node.leader):
                     await self.tree.touch([*self._reporting])
-            except RaftException as error:
+            except Exception as error:  # see `_attempt`
                 self.warn("cannot report which ZooKeeper clients are alive", error)
                 self.unreported.update(self._reporting)
             self._reporting = {}
@@ -262,8 +282,7 @@ class Server:
         async def close() -> None:
             while id in self.mirror.sessions:
                 with contextlib.suppress(Unavailable):
-                    with contextlib.suppress(NoSession):
-                        await self.tree.close(id, epoch)
+                    await self._attempt(self.tree.close(id, epoch))
                     return
                 await asyncio.sleep(AGAIN_SECONDS)
 

@@ -45,6 +45,11 @@ class Copy(NamedTuple):
 class Tree(Machine, name="zookeeper", version=1):
     """ZooKeeper's data. Commands return the zxid that a mirror must reach to show their effect."""
 
+    __raft_instead_of_repair__ = (
+        "use a ZooKeeper client, as in `zkCli.sh deleteall PATH`; a session ends when its client "
+        "stops"
+    )
+
     zxid: int = 0
     znodes: dict[str, Znode]
     data: dict[str, bytes]  # null data have no item
@@ -83,6 +88,10 @@ class Tree(Machine, name="zookeeper", version=1):
     def touch(self, ids: list[int]) -> None:
         """Tells all nodes that the clients of these sessions are alive."""
         self.touched = ids
+        # The journal may name deleted znodes, which a purge must not find. Mirrors get its events
+        # from the feed, so they do not need it here. An old log runs this method in its replay.
+        if self._work.store.level >= rules.COMPUTED_WRITES and self.journal.get(""):
+            self.journal[""] = ""
 
     @write(internal=True, grows=False)
     def close(self, id: int, epoch: int) -> int:

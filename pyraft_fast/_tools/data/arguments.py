@@ -56,6 +56,9 @@ def _secret_parts(machine: str, entry: CatalogEntry) -> Iterator[str]:
         for path in (path for path, mark in marks.items() if mark is Mark.SECRET):
             part = ".keys()" if path.startswith(".keys()") else "[]"
             yield f"{machine}.{display.attributes.get(field, field)}{part}"
+    if entry.secrets and entry.kinds is not None:  # a timer's arguments have no types
+        for field in entry.kinds.timers:
+            yield f"{machine}.{display.attributes.get(field, field)}[]"
 
 
 def _copied(word: Any) -> Any:

@@ -17,12 +17,14 @@ the log shows that it was skipped. In doubt it is listed, and a write may then a
 
 from collections import deque
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_COMMANDS, KIND_CONFIG, Header
 from pyraft_fast._server.link.members import read_members
 from pyraft_fast._server.writes.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._store.computed import COMPUTED, ResultHeader
+from pyraft_fast._store.results import unpack_change_set, unpack_results
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.replay.history import History
 
@@ -40,6 +42,24 @@ def effective_entries(history: History, since_ms: int) -> Iterator[timeline.Time
             _warn_of_gap(history, entry)
         if entry_filter.accept(entry) and entry.wall_ms >= since_ms:
             yield entry
+
+
+def has_succeeded(commands: list[tuple[int, list[Any]]], at: int) -> bool | None:
+    """Whether the call to a machine that is command `at` of an entry has returned without an error.
+
+    Returns None if the entry does not say, because its results are long and came in earlier ones.
+    """
+    target, words = commands[0]
+    if (target, words[0]) != (SYSTEM_TARGET, COMPUTED):
+        return False  # without results, no call runs
+    header = ResultHeader(*words[1:])
+    if header.parts:
+        return None
+    if header.batches:
+        result = unpack_change_set(header.results)[0][at - 1]
+    else:
+        result = unpack_results(header.results).get(at - 1)
+    return result is not None and not result.is_error
 
 
 def _warn_of_gap(history: History, entry: timeline.TimedEntry) -> None:

@@ -21,19 +21,21 @@ from pyraft_fast._native._entry import decode_record
 from pyraft_fast._output.redaction import REDACTED
 from pyraft_fast._server.clients.redaction import without_secrets
 from pyraft_fast._storage.dump import shown_word
-from pyraft_fast._store.agreement import AGREEMENT_ENTRIES
+from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._store.computed import COMPUTED, PART
 from pyraft_fast._store.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._store.watches import EXEC
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
 from pyraft_fast._tools.data.arguments import Arguments, Json
-from pyraft_fast._tools.data.effective import effective_entries
+from pyraft_fast._tools.data.effective import effective_entries, has_succeeded
+from pyraft_fast.machines._classes.repairs import REPAIR
 
 WORDS_SHOWN: Final = 32
 CHARACTERS_SHOWN: Final = 128  # of one word
 # ZooKeeper's identities and ACLs have the form "user:HASH", with a password's SHA-1 in base64.
 ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")
+EFFECTS: Final = {True: "  (took effect)", False: "  (had no effect)", None: ""}  # of a repair
 DESCRIPTION: Final = """\
 List the writes in a node's folder or an archive, with the index and time of their log
 entries. The node may be running. Users' passwords and the secrets of models are hidden.
@@ -42,9 +44,9 @@ EPILOG: Final = """\
   pyraft-fast log n1 --grep flushall
   pyraft-fast restore n1 --before-index 208 --dir new
 
-The list includes writes that failed or changed nothing. Lines with [system] come from the cluster
-itself. A write that a client has retried may be listed twice. It ran only the first time, so
-restore to before the first of the two entries.
+The list includes writes that failed or changed nothing; only a repair's line says whether it took
+effect. Lines with [system] come from the cluster itself. A write that a client has retried may be
+listed twice. It ran only the first time, so restore to before the first of the two entries.
 
 The last entries may be "not known to be committed" although they were acknowledged, because a node
 records that only with its next write. A restore without --until and --before-index includes them.
@@ -65,17 +67,22 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     # `Arguments` reads the log while we are in the middle of it, so it needs a history of its own.
     arguments = Arguments(timeline.open_history(args.folder, args.nid))
     for entry in effective_entries(history, args.since):
-        for logged_target, logged in decode_record(entry.record):
+        commands = decode_record(entry.record)
+        for at, (logged_target, logged) in enumerate(commands):
             for target, words in _unwrapped(logged_target, logged):
                 shown = words if target == SYSTEM_TARGET else arguments.shown(words)
                 texts = _texts(target, shown)
                 if args.grep is not None and not args.grep.search(" ".join(texts)):
                     continue
+                # A transaction may have been aborted, which its results do not show.
+                is_repair = logged_target != SYSTEM_TARGET and _is_repair(words)
+                took_effect = has_succeeded(commands, at) if is_repair else None
                 if args.json:
                     command = _with_types(target, shown, texts)
-                    put_out(_as_json(entry, target, command, is_typed(str(words[0]))) + "\n")
+                    is_python = is_typed(str(words[0]))
+                    put_out(_as_json(entry, target, command, is_python, took_effect) + "\n")
                 else:
-                    put_out(_as_text(entry, target, texts) + "\n")
+                    put_out(_as_text(entry, target, texts) + EFFECTS[took_effect] + "\n")
     put_out("")
 
     found = [*history.warnings, history.read_error]
@@ -106,6 +113,10 @@ def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
         yield target, inner_command(without_signature(words))
     else:
         yield target, list(without_signature(words))
+
+
+def _is_repair(words: list[Any]) -> bool:
+    return unpinned(str(words[0]).lower()).endswith(f".{REPAIR}")
 
 
 def _texts(target: int, words: list[Any]) -> list[str]:
@@ -166,7 +177,13 @@ def _as_text(entry: timeline.TimedEntry, target: int, texts: list[str]) -> str:
     return f"{entry.head.index}  {timeline.shown_time(entry.wall_ms)}  {' '.join(shown)}"
 
 
-def _as_json(entry: timeline.TimedEntry, target: int, command: list[Any], is_python: bool) -> str:
+def _as_json(
+    entry: timeline.TimedEntry,
+    target: int,
+    command: list[Any],
+    is_python: bool,
+    took_effect: bool | None,
+) -> str:
     fields = {"index": entry.head.index, "time": timeline.shown_time(entry.wall_ms)}
     where = {"database": database_of(target)} if target <= 0 else {"worker": target}
     return json.dumps(
@@ -174,6 +191,7 @@ def _as_json(entry: timeline.TimedEntry, target: int, command: list[Any], is_pyt
         | ({"system": True} if target == SYSTEM_TARGET else where)
         | {"command": command, "committed": entry.is_committed}
         | ({"python": True} if is_python else {})
+        | ({} if took_effect is None else {"took_effect": took_effect})
     )
 
 

@@ -32,7 +32,7 @@ serving. Backups, archives and log output are not touched.
 The cluster keeps each caller's latest answer, in case the call is sent again. Such an answer may
 hold deleted data, so this command first waits about a minute for recent ones to expire. It also
 empties the cache of Lua scripts, as SCRIPT FLUSH does. If anything else may still quote deleted
-data, such as the error of a timer or a migration, it fails and names the remedy.
+data, such as a timer's error or a Config's removed names, it fails and names the remedy.
 """
 EPILOG: Final = """\
 exit status: 0 the data are gone; 1 some may remain, or nothing was changed; 2 invalid flags.

@@ -167,6 +167,16 @@ class StoredMachine:
             return {name: items[name] for name in table.live_keys()}
         return items
 
+    @property
+    def timer_fields(self) -> list[str]:
+        """The fields that are `Timers`."""
+        return [] if self.entry.kinds is None else self.entry.kinds.timers
+
+    @property
+    def shift_ms(self) -> int:
+        """The wall clock minus the log's clock."""
+        return self._databases.enter(0).shift_ms
+
     def end_ms_of(self, field: str, name: str) -> int | None:
         """An item's deadline in epoch milliseconds, if it has one."""
         table = self._databases.enter(f"{self.name}.{field}")

@@ -17,20 +17,21 @@ import msgspec
 
 from pyraft_fast._base.serialization import packb
 from pyraft_fast._output.redaction import MASK
+from pyraft_fast._store.timer_holds import with_clock_reset
 from pyraft_fast._store.words import Words, arity_error, text
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.commands import describe_command
 from pyraft_fast.machines._classes.machine import Command, Machine
 from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._classes.repair_values import Merger, check_names
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._values.codecs import GIVEN, TAG
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import NEW_TEXT, STORE
-from pyraft_fast.machines._values.walk import Record, records_in
+from pyraft_fast.machines._values.purpose import NEW_TEXT
 
 REPAIR: Final = "repair-items"  # no method can have this name
 ITEMS_MAX: Final = 500  # in one write
@@ -48,7 +49,10 @@ class Action(StrEnum):
 
 
 class Copy(NamedTuple):
-    """An item as a backup stores it, with its deadline in epoch milliseconds."""
+    """An item as a backup stores it, with its deadline in epoch milliseconds.
+
+    A timer's `clock` is that of a cluster whose log's clock is the wall clock.
+    """
 
     stored: Any
     end_ms: int | None
@@ -83,8 +87,7 @@ class RepairedField:
         self._machine, self._attribute = machine, attribute
         self.title = f"{machine.machine_name}.{attribute}"
         self.stored_name = fields[attribute]
-        if self.stored_name in shape.timers:
-            raise CommandError(f"{self.title} has timers: hold or cancel them with RAFT.TIMER")
+        _refuse_bookkeeping(type(machine), self.stored_name, self.title)
         if self.stored_name in machine._fields.whole_tables:
             raise TryAgain(f"{self.title} is about to be stored item by item")
         self.table: StoredDict | None = None
@@ -94,6 +97,11 @@ class RepairedField:
         if not self._view.is_used:
             self._view.enter()
         self.form = self._view.form_of(self.stored_name)
+
+    def check(self, action: Action) -> None:
+        """Refuse an action that this field does not take."""
+        if isinstance(self.table, TimerTable) and action is not Action.COPY:
+            raise CommandError("timers can only be copied: hold or cancel them with RAFT.TIMER")
 
     def name_of(self, key: str, is_name: bool) -> str:
         """The name of an item, given a name from any store or else its key as people write it."""
@@ -121,6 +129,8 @@ class RepairedField:
         try:
             if action is Action.COPY:
                 copy = msgspec.msgpack.decode(word, type=Copy)
+                if isinstance(self.table, TimerTable):
+                    return self._copied_timer(self.table, copy.stored)
                 return self._fetched(copy.stored)._replace(end_ms=copy.end_ms)
             return self._parsed(text(word), self.stored(name))
         except MISFITS as error:
@@ -144,30 +154,29 @@ class RepairedField:
         if word == "null" and form.can_fetch(encode(None)) and not form.is_simple:
             return NewValue(None)
 
-        record, fields = self._record_in(before), form.data_in(word)
-        # A tag names the class of a whole record, which replaces the one in a union.
-        if (
-            record
-            and isinstance(fields, dict)
-            and fields.keys().isdisjoint({TAG, *record.codec.tag})
-        ):
-            return self._fetched(_with_fields(record, fields))
+        given = form.data_in(word)
+        is_readable = type(before) is bytes and not form.is_simple and form.can_fetch(before)
+        data = decode(before) if is_readable else None
+        merger = Merger(self._machine._work.rules.has_deep_repairs)
+        if merger.merge(form.codec, data, given):
+            return self._fetched(encode(data))
 
-        if form.lacks_generated(word):  # the write would make up another value than was shown
-            raise CommandError("give the fields too whose defaults are made up, such as an id")
         notes = NEW_TEXT.noting()
         value = form.parse(word, notes)
+        if isinstance(given, dict | list):
+            check_names(form.codec, data, decode(form.keep(value)), given)
+        # Only these two checks see into the types that pydantic reads as a whole.
+        if form.lacks_generated(word):
+            raise CommandError("give the fields too whose defaults are made up, such as an id")
         if notes.has_unknown:
             raise CommandError(f"the value has a field that {form.title} lacks")
         return NewValue(value)
 
-    def _record_in(self, stored: Any) -> Record | None:
-        """The record that an item is, if it is one and can be read."""
-        if stored is None or not (self.form.classes and self.form.can_fetch(stored)):
-            return None
-        data = decode(stored)
-        record = next(records_in(self.form.codec, data, self.form.fetch(stored)), None)
-        return record if record is not None and record.data is data else None
+    def _copied_timer(self, table: TimerTable, stored: bytes) -> NewValue:
+        """Read a timer whose clock is relative to the wall clock, and check its call."""
+        new = self._fetched(with_clock_reset(stored, -self._machine._work.store.shift_ms))
+        table.calls.parse(new.value.command, new.value.arguments)
+        return new
 
     def ms_until(self, end_ms: int) -> int:
         """The time from now to a deadline in epoch milliseconds."""
@@ -175,6 +184,7 @@ class RepairedField:
 
     def change(self, action: Action, name: str, word: bytes) -> None:
         """Set or delete an item. One that exists keeps its deadline."""
+        self.check(action)
         table = self.table
         if action is Action.DELETE:
             if table is None or self.stored(name) is None:
@@ -194,23 +204,19 @@ class RepairedField:
             table.expire(key, self.ms_until(new.end_ms) / 1000)
 
 
-def _with_fields(record: Record, fields: dict[str, Any]) -> bytes:
-    """Encode a stored record with other values for some of its fields."""
-    codec, data = record.codec, record.data
-    if codec.is_array:  # it may lack its last fields
-        data += codec.lower(record.value, STORE)[len(data) :]
-    declared = {field.name: (at, field, inner) for at, (field, inner) in enumerate(codec.fields)}
-    for name, given in fields.items():
-        if name not in declared:
-            raise CommandError(
-                f"{codec.cls.__name__} has no field {name!r:.100}; it has {', '.join(declared)}"
-            )
-        at, field, inner = declared[name]
-        place = len(codec.tag) + at if codec.is_array else field.stored_name
-        data[place] = inner.lower(inner.lift(given, NEW_TEXT), STORE)
-        if not codec.is_array and GIVEN in data:
-            data[GIVEN] = sorted({*data[GIVEN], place})
-    return encode(data)
+def _refuse_bookkeeping(kind: type[Machine], field: str, title: str) -> None:
+    """Refuse a field of one of our own machines. Their fields must agree with each other.
+
+    The fields that a subclass adds are the program's, and can be repaired.
+    """
+    for base in kind.__mro__:
+        if remedy := vars(base).get("__raft_instead_of_repair__"):
+            shape = shape_of(base)
+            if field in shape.fields or field in shape.tables:
+                raise CommandError(
+                    f"a repair of {title} would break the machine's bookkeeping. Instead, "
+                    + remedy.format(kind.machine_name.upper())
+                )
 
 
 def repair_items(self: Any, action: Action, field: str, *items: bytes) -> None:

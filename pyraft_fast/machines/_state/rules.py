@@ -69,6 +69,8 @@ class MachineRules:
         self.has_exact_types = level >= rules.EXACT_TYPES
         # An operator can set, delete and copy back items.
         self.has_repairs = level >= rules.ITEM_REPAIRS
+        # A repair merges into inner records, dicts and lists.
+        self.has_deep_repairs = level >= rules.DEEP_REPAIRS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -120,6 +120,14 @@ def _records(
         yield from _records(edge.codec, inner_data, inner_value, path + edge.path, outer, homes)
 
 
+def values_in(codec: Codec, data: Any, value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield a value and all those inside it, except the keys of dicts, each with its full path."""
+    yield path, value
+    if isinstance(data, dict | list | tuple) and value is not None:
+        for edge, inner_data, inner_value in _children(codec, data, value):
+            yield from values_in(edge.codec, inner_data, inner_value, path + edge.path)
+
+
 def _children(codec: Codec, data: Any, value: Any) -> Iterator[Child]:
     """Yield the direct children of a value, each with its edge and its data."""
     if isinstance(codec, Tagged):  # a union whose data are (tag, data), while its value is bare

@@ -11,6 +11,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._tools.data import purge
 from pyraft_fast.errors import RaftException
+from pyraft_fast.ready import Config, Locks, Schedule
 from tests.sim.cluster import Cluster
 
 pytestmark = pytest.mark.from_source
@@ -177,3 +178,28 @@ def test_the_error_of_a_migration_is_reported() -> None:
 
         cluster.client(cluster.restart(node, machines=[People])).call("people.set", "")
         assert run_tool(cluster) == ""
+
+
+def test_the_removed_names_of_a_config_are_reported() -> None:
+    with Cluster(1, machines=[Config]) as cluster:
+        client = cluster.client()
+        client.call("config.set", "stays", "on")
+        client.call("config.set", SECRET, "on")
+        client.call("config.remove", SECRET)
+        assert client.call(run_tool(cluster).partition("; send ")[2]) == 1
+        assert run_tool(cluster) == ""
+
+
+def test_an_owner_that_has_given_up_on_a_lock_is_awaited() -> None:
+    with Cluster(1, machines=[Locks]) as cluster:
+        cluster.client().call("locks.withdraw", SECRET, "worker")
+        assert run_tool(cluster) == ""
+
+
+def test_a_job_that_was_cancelled_as_it_ran_is_reported() -> None:
+    with Cluster(1, machines=[Schedule]) as cluster:
+        client = cluster.client()
+        client.call("schedule.at", SECRET, "2001-01-01T00:00:00Z")
+        assert client.call("schedule.claim", 60, 1)
+        client.call("schedule.cancel", SECRET)
+        assert "wait a day" in run_tool(cluster)

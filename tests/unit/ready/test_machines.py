@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
-from pyraft_fast.ready import Changed, Config, Limits, Locks, Queue, Schedule, TypedQueue
+from pyraft_fast.ready import Changed, Config, Forgotten, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.ready.schedule import Run
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench as Writer
@@ -277,3 +277,27 @@ def test_many_jobs_of_one_instant_are_stored_apart_and_wake_in_order(
     write.store.begin(1_010_000)
     assert [write(lambda jobs: jobs.claim().name) for _ in names] == names
     assert write(lambda jobs: sum(map(len, jobs.slots.values()))) == 250  # only their leases
+
+
+def test_a_watcher_that_has_missed_a_forgotten_removal_is_told() -> None:
+    with Cluster(Config, nodes=1) as cluster:
+        config = cluster[Config]
+        config.set("a", "x")
+        behind = config.set("b", "y")
+        current = config.remove("b")
+        assert (config.forget_removed(), config.forget_removed()) == (1, 0)
+        config.set("c", "z")
+        assert config.newer(current).values == {"c": "z"}
+        with pytest.raises(Forgotten, match="version 0"):
+            config.newer(behind)
+        assert (config.newer(0).values, config.get("b")) == ({"a": "x", "c": "z"}, None)
+
+
+def test_a_reset_erases_all_counts_of_one_name() -> None:
+    with Cluster(Limits, nodes=1) as cluster:
+        limits = cluster[Limits]
+        for name, seconds in ("ann", None), ("ann", 60), ("bob", None):
+            limits.use(name, 1, seconds)
+        assert (limits.reset("ann"), limits.reset("ann"), limits.amount("bob")) == (True, False, 1)
+        assert "ann" not in cluster.send("raft.state", "limits")
+        assert limits.use("ann", 1, 60).is_granted

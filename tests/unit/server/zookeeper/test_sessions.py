@@ -7,11 +7,14 @@ import selectors
 import struct
 from collections.abc import Callable, Coroutine
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from pyraft_fast._server.snapshots.remains import survey
 from pyraft_fast._server.zookeeper import server as servers
 from pyraft_fast._server.zookeeper.connection import ZkConnection
+from pyraft_fast._server.zookeeper.editor import Editor
 from pyraft_fast._server.zookeeper.tree import Session, Tree
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
@@ -19,6 +22,7 @@ from pyraft_fast.machines import _changes as followers
 from pyraft_fast.machines._feed import feed
 from pyraft_fast.testing import Cluster
 from tests.e2e.zookeeper import protocol as zk
+from tests.unit.tools.copies import repair
 
 MOMENT = 0.01
 
@@ -404,3 +408,54 @@ async def test_ttl_nodes_and_containers_go_when_they_are_due(world: SessionClust
     await asyncio.sleep(11)
     names = world.servers[1].mirror.children["/"]
     assert names == {"zookeeper", "parent", "renewed", "later", "unused"}
+
+
+@virtual
+async def test_a_failing_write_ends_no_node_and_spares_other_sessions(
+    world: SessionCluster,
+) -> None:
+    remove, attempts = Editor.remove, []
+
+    def fail_for_mine(editor: Editor, path: str) -> None:
+        if path == "/mine":
+            attempts.append(path)
+            raise KeyError(path)
+        remove(editor, path)
+
+    world.patch(Editor, "remove", fail_for_mine)
+    owner, other = await world.owner(), await world.connect()
+    await other.call(zk.create("/other", flags=zk.EPHEMERAL))
+    world.servers[1].end_session(owner.session, 1)
+    await asyncio.sleep(12)
+    assert world.has("/mine") and not world.has("/other")
+    assert 2 <= len(attempts) <= 5
+    world.patch(Editor, "remove", remove)
+    await asyncio.sleep(6)
+    assert not world.has("/mine")
+
+
+@virtual
+async def test_a_session_ends_although_a_repair_has_deleted_its_znodes(
+    world: SessionCluster,
+) -> None:
+    client = await world.connect()
+    await client.call(zk.create("/locks"), zk.create("/locks/a", flags=zk.EPHEMERAL))
+    with pytest.MonkeyPatch.context() as patch:  # as in release 0.12
+        patch.delattr(Tree, "__raft_instead_of_repair__")
+        repair(world.cluster, "delete", "zookeeper", "znodes", "/locks/a", "/locks")
+    await asyncio.sleep(6)
+    assert not world.servers[1].mirror.sessions
+
+
+@virtual
+async def test_the_path_of_a_deleted_znode_soon_leaves_the_state(world: SessionCluster) -> None:
+    def has_remains() -> bool:
+        store = world.cluster.node.store
+        return any("ZooKeeper" in one.text for one in survey(store, Mock(state=None), [], 0)[1])
+
+    client = await world.owner()
+    await asyncio.sleep(1)
+    await world.servers[1].tree.close(client.session, 1)  # no client is left to report on
+    assert "/mine" in world.cluster.send("raft.state", "zookeeper") and has_remains()
+    await asyncio.sleep(1)
+    assert "/mine" not in world.cluster.send("raft.state", "zookeeper") and not has_remains()
