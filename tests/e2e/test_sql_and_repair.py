@@ -12,7 +12,7 @@ import pytest
 import redis
 from pydantic import SecretStr
 
-from pyraft_fast import Index, Machine, Node, RaftNode, Table, write
+from pyraft_fast import Index, Machine, Node, RaftNode, Table, Timers, write
 from tests import ROOT
 from tests.e2e.cluster import connect, free_port
 from tests.e2e.command_line import command
@@ -99,6 +99,28 @@ def test_an_item_from_a_restored_folder_keeps_its_deadline(node: RaftNode, tmp_p
     assert repair(node, "delete", "shop", "orders", 1)[0] == 0
     assert repair(node, "copy", "shop", "orders", "--from", tmp_path / "new")[0] == 0
     assert 900 < (node.sync[Shop].hold(1, None) or 0) < 1000
+
+
+class Seats(Machine):
+    timers: Timers
+
+    @write
+    def hold(self, seat: str) -> None:
+        self.timers.after(1000, key=seat).release(seat, SecretStr("hidden"))
+
+    @write
+    def release(self, seat: str, pin: SecretStr) -> None:
+        self.timers.cancel(seat)
+
+
+def test_the_log_hides_the_secret_arguments_of_a_copied_timer(tmp_path: Path) -> None:
+    with Node("1", "127.0.0.1:0", folder=str(tmp_path / "n1"), machines=[Seats]) as node:
+        node.sync[Seats].hold("a1")
+        assert command("backup", node.addr, tmp_path / "b")[0] == 0
+        node.sync[Seats].release("a1", SecretStr(""))
+        assert repair(node, "copy", "seats", "timers", "--from", tmp_path / "b")[0] == 0
+        _, logged = command("log", tmp_path / "n1", "--grep", "repair")
+    assert "timers a1" in logged and "hidden" not in logged
 
 
 def test_a_repair_is_sent_so_that_a_retry_cannot_repeat_it(node: RaftNode, tmp_path: Path) -> None:
