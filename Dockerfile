@@ -7,11 +7,11 @@ WORKDIR /src
 COPY pyproject.toml setup.py README.md LICENSE MANIFEST.in ./
 COPY ext ext
 COPY pyraft_fast pyraft_fast
-RUN pip wheel --no-cache-dir --wheel-dir /wheels .
+RUN pip wheel --no-cache-dir --wheel-dir /wheels ".[sql]"
 
 FROM python:3.15-slim
 COPY --from=build /wheels /wheels
-RUN pip install --no-cache-dir --no-index --find-links /wheels pyraft-fast \
+RUN pip install --no-cache-dir --no-index --find-links /wheels "pyraft-fast[sql]" \
     && rm -rf /wheels \
     && groupadd --gid 10001 raft \
     && useradd --create-home --uid 10001 --gid raft raft \

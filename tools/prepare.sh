@@ -125,9 +125,9 @@ if [ "$purpose" = test ] && [ -n "${PYRAFT_FAST_TEST_LONG:-}" ] && [ ! -x "$venv
 fi
 if [ "$purpose" = test ]; then
     if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then
-        extras=test,test-long versions="3.4.1 5 7 8"
+        extras=sql,test,test-long versions="3.4.1 5 7 8"
     else
-        extras=test versions=8
+        extras=sql,test versions=8
     fi
     # After `make run` the package is up to date, and building it again would take half a minute.
     if [ -x "$venv/bin/pyraft-fast" ] && MAKEFLAGS= make --question "$venv/.ready-run" VENV="$venv"; then
@@ -146,7 +146,7 @@ if [ "$purpose" = test ]; then
             --target "$library" "redis$exact" $([ "$version" != 3.4.1 ] || echo setuptools)
     done
 else
-    install -e .
+    install -e ".[sql]"
 fi
 # What needed no new compilation is as good as new.
 find pyraft_fast -name '*.so' -exec touch {} +

@@ -32,7 +32,7 @@ from tests.support.manual import DOCS, example
 GUIDES = [
     "background.md", "calls.md", "settings.md", "from-pyraft.md", "handlers.md",
     "machines.md", "ready.md", "groups.md", "indexes.md", "web.md",
-    "from-redis.md", "changing.md", "timers.md",
+    "from-redis.md", "changing.md", "timers.md", "sql.md",
 ]  # fmt: skip
 SAVE = r"Save\sthis\sas\s`(?P<name>\S+)`(?P<remark>.*?)```\w+\n(?P<text>.*?)```"
 TAKE = r"Take\s`(?P<taken>\S+)`\sfrom\s\[.*?\]\((?P<source>\S+)\)"

@@ -2,12 +2,11 @@
 
 import json
 import runpy
-import sqlite3
 from collections.abc import Iterator
-from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+import duckdb
 import pytest
 import redis
 from pydantic import SecretStr
@@ -171,5 +170,8 @@ def test_lost_bookings_are_copied_back_and_exported_as_the_manual_says(
         assert command(*line.replace("127.0.0.1:5010", node.addr).split()[1:], "--yes")[0] == 0
         assert command("backup", node.addr, "today.backup")[0] == 0
     assert command("sql", "today.backup", "--output", "today.db")[0] == 0
-    with closing(sqlite3.connect("today.db")) as exported:
-        assert dict(exported.execute("SELECT * FROM owners")) == {"a1": "ann", "a2": "bob"}
+    with duckdb.connect("today.db") as exported:
+        assert dict(exported.execute("SELECT * FROM owners").fetchall()) == {
+            "a1": "ann",
+            "a2": "bob",
+        }

@@ -1,49 +1,58 @@
 """Prints the rows of a query. Stored text must not act on a terminal, or in a spreadsheet."""
 
-import base64
-import csv
 import json
 import re
-import sqlite3
 import unicodedata
-from collections.abc import Callable
-from itertools import chain
-from typing import Any, Final, TextIO
+from collections.abc import Callable, Iterator
+from enum import Enum, auto
+from itertools import chain, islice
+from typing import Final, NamedTuple, TextIO
+
+import msgspec
 
 from pyraft_fast._tools.sql.tables import distinct
-from pyraft_fast._tools.sql.terms import as_written
 from pyraft_fast.errors import printable
-from pyraft_fast.machines._values.plain import to_json
 
 MEASURED_ROWS: Final = 1000  # which decide the widths of a table's columns
 WIDTH_MAX: Final = 60  # to which other cells are padded
-# A spreadsheet runs a cell that begins like this, unless it is just a negative number.
-FORMULA: Final = re.compile(r"(?!-\d+(\.\d+)?(E[+-]\d+)?\Z)([\t\r]|\s*[-=+@－＝＋＠])")
+# A spreadsheet runs a cell that begins like this, unless it is a number such as -1.5 or +49 30 123.
+FORMULA: Final = re.compile(r"(?![-+]\.?\d[\d .]*([eE][-+]?\d+)?\Z)([\t\r]|\s*[-=+@－＝＋＠])")
+# JSON lacks these floats, which DuckDB spells in two ways. The pattern steps over strings.
+UNBOUNDED: Final = re.compile(r'("(?:[^"\\]|\\.)*+")|(-?nan|NaN)|inf|Infinity')
 
-type Print = Callable[[sqlite3.Cursor, TextIO], None]
-
-
-def _names(cursor: sqlite3.Cursor) -> list[str]:
-    return [as_written(column[0]) for column in cursor.description]
+type Print = Callable[[Rows, TextIO], None]
 
 
-def _base64(value: Any) -> Any:
-    return base64.b64encode(value).decode() if type(value) is bytes else value
+class Kind(Enum):
+    """How the text of a column's cells is to be taken."""
+
+    NUMBER = auto()
+    JSON = auto()
+    INTERVAL = auto()  # it may begin with a minus, but is no formula
+    TEXT = auto()
 
 
-def print_table(cursor: sqlite3.Cursor, out: TextIO) -> None:
+class Rows(NamedTuple):
+    """The result of a query. Each cell is text, or None for NULL."""
+
+    names: list[str]
+    kinds: list[Kind]
+    cells: Iterator[tuple[str | None, ...]]
+
+
+def print_table(rows: Rows, out: TextIO) -> None:
     """Print aligned columns, with numbers on the right."""
-    names, first = _names(cursor), cursor.fetchmany(MEASURED_ROWS)
+    first = [*islice(rows.cells, MEASURED_ROWS)]
     widths = [
-        max(min(_width(_text(value)), WIDTH_MAX) for value in column)
-        for column in zip(names, *first, strict=True)
+        max(min(_width(_text(cell)), WIDTH_MAX) for cell in column)
+        for column in zip(rows.names, *first, strict=True)
     ]
-    for row in chain([names, ["-" * width for width in widths]], first, cursor):
-        out.write("  ".join(map(_padded, row, widths)).rstrip() + "\n")
+    for row in chain([rows.names, ["-" * width for width in widths]], first, rows.cells):
+        out.write("  ".join(map(_padded, row, widths, rows.kinds)).rstrip() + "\n")
 
 
-def _text(value: Any) -> str:
-    return "NULL" if value is None else printable(str(_base64(value)))
+def _text(cell: str | None) -> str:
+    return "NULL" if cell is None else printable(cell)
 
 
 def _width(text: str) -> int:
@@ -53,36 +62,46 @@ def _width(text: str) -> int:
     return sum(1 + (unicodedata.east_asian_width(char) in "WF") for char in visible)
 
 
-def _padded(value: Any, width: int) -> str:
-    text = _text(value)
+def _padded(cell: str | None, width: int, kind: Kind) -> str:
+    text = _text(cell)
     padding = " " * (width - _width(text))
-    return padding + text if type(value) in (int, float) else text + padding
+    return padding + text if kind is Kind.NUMBER else text + padding
 
 
-def print_csv(cursor: sqlite3.Cursor, out: TextIO) -> None:
+def print_csv(rows: Rows, out: TextIO) -> None:
     """Print a header and the rows. Only text is quoted, so NULL differs from an empty string."""
     clean = printable if out.isatty() else str
 
-    def cell(value: Any) -> Any:
-        if type(value := _base64(value)) is not str:
-            return value
-        return clean(f"'{value}" if FORMULA.match(value) else value)
+    def field(cell: str | None, kind: Kind = Kind.TEXT) -> str:
+        if cell is None or kind is Kind.NUMBER:
+            return cell or ""
+        if kind is not Kind.INTERVAL and FORMULA.match(cell):
+            cell = f"'{cell}"
+        return '"' + clean(cell).replace('"', '""') + '"'
 
-    writer = csv.writer(out, quoting=csv.QUOTE_STRINGS, lineterminator="\n")
-    for row in chain([_names(cursor)], cursor):
-        # The module refuses a lone NULL, whose line would be empty.
-        writer.writerow([""] if row == (None,) else map(cell, row))
+    out.write(",".join(map(field, rows.names)) + "\n")
+    for row in rows.cells:
+        # A lone NULL would give an empty line, which readers skip.
+        out.write((",".join(map(field, row, rows.kinds)) or '""') + "\n")
 
 
-def print_json(cursor: sqlite3.Cursor, out: TextIO) -> None:
+def print_json(rows: Rows, out: TextIO) -> None:
     """Print an array with an object for each row."""
-    names, separator = distinct(_names(cursor)), "\n"
+    keys, separator = [_json(name, Kind.TEXT) + ":" for name in distinct(rows.names)], "\n"
     out.write("[")
-    for row in cursor:
-        text = to_json(dict(zip(names, row, strict=True)))
+    for row in rows.cells:
+        text = "{" + ",".join(map(str.__add__, keys, map(_json, row, rows.kinds))) + "}"
         out.write(separator + (text if text.isprintable() else _escaped_json(text)))
         separator = ",\n"
     out.write("\n]\n")
+
+
+def _json(cell: str | None, kind: Kind) -> str:
+    if cell is None:
+        return "null"
+    if kind is Kind.NUMBER or kind is Kind.JSON:
+        return UNBOUNDED.sub(lambda found: found[1] or ("null" if found[2] else "1e999"), cell)
+    return msgspec.json.encode(cell).decode()
 
 
 def _escaped_json(text: str) -> str:

@@ -9,18 +9,20 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import partial
 from itertools import chain, islice
+from types import NoneType
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 import msgspec
 
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast._tools.data.stored_machines import in_order
 from pyraft_fast.machines._values.codecs import GIVEN, TAG
-from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.plain import decode, to_json
 from pyraft_fast.machines._values.rare_codecs import MAXLEN
 from pyraft_fast.machines._values.two_formats import is_marked
 from pyraft_fast.machines._versions.alignment import CUSTOM, OPTIONAL, References, Type
@@ -35,7 +37,18 @@ COMPOUND: Final = re.compile(
 # A record's part has a field's stored name, behind its position if the record is an array.
 FIELD: Final = re.compile(r"(?:\[(\d+)\])?\.(.*?)\??", re.DOTALL)
 EXTRAS: Final = ".*"  # the part of a TypedDict with extra items
-to_json: Final = msgspec.json.Encoder(decimal_format="number").encode
+# The types that are stored as text.
+PARSED: Final[dict[str, type]] = {
+    cls.__name__: cls for cls in (Decimal, datetime, date, time, timedelta, UUID)
+}
+SCALARS: Final[dict[str, type]] = {
+    **{cls.__name__: cls for cls in (int, float, bool, str, bytes)},
+    **dict.fromkeys(("True", "False"), bool),
+    **dict.fromkeys(("bytearray", "memoryview"), bytes),
+    **PARSED,
+    "None": NoneType,
+    CUSTOM: str,
+}
 
 type Read = Callable[[list[Any]], list[Any]]
 
@@ -56,6 +69,13 @@ class Field(NamedTuple):
     stored_name: str
     reader: Reader
     default: Any
+
+
+class Container(NamedTuple):
+    """A list with its elements, a dict with its keys and values, or a tuple with its parts."""
+
+    cls: type
+    parts: list[Reader]
 
 
 class Record:
@@ -134,7 +154,7 @@ class Context:
         """Read containers whose type we cannot see, as when a newer release has stored them."""
         if Mark.SECRET in self.facts.marks.values():
             return [MASK] * len(values)
-        return _read_any(values)
+        return values
 
 
 class Reader:
@@ -144,23 +164,22 @@ class Reader:
         self._context = context
         self.is_secret = context.facts.marks.get(path) is Mark.SECRET
         self.scalars: set[str] = set()
-        self.has_containers = False
+        self.containers: list[Container] = []
         self._records: list[tuple[Type, str | None]] = []  # with their tags
         self._tagged: dict[str, Read] = {}  # for pairs of a tag and a value
-        self._by_class: dict[type, Read] = {datetime: _read_instants}
+        self._by_class: dict[type, Read] = {}
         self._inner: Reader | None = None  # for a type with two formats, such as `Iterable`
         for name, parts in described.items():
             self._add(name, parts, path)
 
-        parsers = [TEXT_PARSERS[name] for name in TEXT_PARSERS if name in self.scalars]
-        if parsers:
-            self._by_class[str] = partial(_read_texts, parsers)
+        if parsed := [cls for name, cls in PARSED.items() if name in self.scalars]:
+            self._by_class[str] = partial(_read_texts, parsed)
 
     def _add(self, name: str, parts: Type, path: str) -> None:
         context = self._context
         if name == CUSTOM and "" in parts:
             self._inner = Reader(parts[""], path, context)
-            self.has_containers = True
+            self.containers += self._inner.containers
             return
         if not (compound := COMPOUND.fullmatch(name)):
             self.scalars.add(name.removeprefix("NewType of "))
@@ -173,21 +192,22 @@ class Reader:
                 Record(parts, path, context)
             self._records.append((parts, tag))
             return
-        self.has_containers = True
-        reads: list[Read] = [
-            Reader(inner, path + part, context).read for part, inner in parts.items()
-        ]
-        by_part = dict(zip(parts, reads, strict=True))
+        by_part = {part: Reader(inner, path + part, context) for part, inner in parts.items()}
         if kind == "dict":
-            self._by_class[dict] = partial(_read_dicts, by_part[".keys()"], by_part["[]"])
+            keys, values = by_part[".keys()"], by_part["[]"]
+            self.containers.append(Container(dict, [keys, values]))
+            self._by_class[dict] = partial(_read_dicts, keys.read, values.read)
         elif tag is not None:
-            self._tagged[tag] = partial(_read_tagged, by_part["[1]"])
+            self.containers.append(Container(object, []))
+            self._tagged[tag] = partial(_read_tagged, by_part["[1]"].read)
             self.scalars.add(name)  # once the tag is off, its value may be of any kind
         elif kind == "tuple":
-            reads = [by_part[f"[{at}]"] for at in range(len(parts))]
-            self._by_class[list] = partial(_read_tuples, reads)
+            readers = [by_part[f"[{at}]"] for at in range(len(parts))]
+            self.containers.append(Container(tuple, readers))
+            self._by_class[list] = partial(_read_tuples, [reader.read for reader in readers])
         else:
-            self._by_class[list] = partial(_read_lists, by_part["[]"], kind == "deque")
+            self.containers.append(Container(list, [by_part["[]"]]))
+            self._by_class[list] = partial(_read_lists, by_part["[]"].read, kind == "deque")
 
     @property
     def records(self) -> list[tuple[Record, str | None]]:
@@ -198,7 +218,12 @@ class Reader:
 
     @property
     def is_scalar(self) -> bool:
-        return not (self.has_containers or self._records)
+        return not (self.containers or self._records)
+
+    @property
+    def scalar_classes(self) -> set[type]:
+        """The classes of the scalars that `read` returns. `object` stands for any other value."""
+        return {str} if self.is_secret else {*map(_class_of, self.scalars)} - {NoneType}
 
     def read(self, values: list[Any]) -> list[Any]:
         """Return the values that these data stand for. The argument may be returned as it is."""
@@ -244,24 +269,25 @@ class Reader:
             return self._by_class[cls]
         if cls not in (list, dict):
             return list
-        return _read_any if "Any" in self.scalars else self._context.read_untyped
+        return list if "Any" in self.scalars else self._context.read_untyped
 
 
-def _read_any(values: list[Any]) -> list[Any]:
-    return [*map(_with_json_keys, values)]
+def _class_of(name: str) -> type:
+    """The class of a type such as "int", or of a value of an enum, which is named by its `repr`."""
+    if name[:1] in "'\"":
+        return str
+    if name.lstrip("-")[:1].isdigit():
+        return int if name.lstrip("-").isdigit() else float
+    return SCALARS.get(name, object)
 
 
-def _with_json_keys(data: Any) -> Any:
-    if type(data) is dict:
-        return {_json_key(key): _with_json_keys(item) for key, item in data.items()}
-    return [*map(_with_json_keys, data)] if type(data) is list else data
+def key_text(key: Any) -> str:
+    """Spell a dict's key as a key of a JSON object."""
+    return key if type(key) is str else to_json(key).strip('"')
 
 
-def _json_key(key: Any) -> str:
-    return key if type(key) is str else to_json(key).decode().strip('"')
-
-
-def _regrouped(flat: list[Any], groups: Iterable[Any]) -> list[list[Any]]:
+def regrouped(flat: list[Any], groups: Iterable[Any]) -> list[list[Any]]:
+    """Cut a list into pieces as long as these groups."""
     items = iter(flat)
     return [[*islice(items, len(group))] for group in groups]
 
@@ -271,13 +297,22 @@ def _read_lists(read: Read, is_deque: bool, lists: list[Any]) -> list[Any]:
         lists = [
             one[1:] if one and type(one[0]) is dict and MAXLEN in one[0] else one for one in lists
         ]
-    return _regrouped(read([*chain.from_iterable(lists)]), lists)
+    return regrouped(read([*chain.from_iterable(lists)]), lists)
 
 
 def _read_dicts(read_keys: Read, read_values: Read, dicts: list[Any]) -> list[Any]:
-    keys = map(_json_key, read_keys([*chain.from_iterable(dicts)]))
+    keys = read_keys([*chain.from_iterable(dicts)])
+    if not {dict, list, tuple}.isdisjoint(map(type, keys)):
+        keys = [*map(key_text, keys)]
     values = read_values([value for one in dicts for value in one.values()])
-    return [*map(dict, _regrouped([*zip(keys, values, strict=True)], dicts))]
+    return [*map(_as_dict, regrouped([*zip(keys, values, strict=True)], dicts))]
+
+
+def _as_dict(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
+    """Masked keys look alike, so we number them rather than lose their values."""
+    if len(found := dict(pairs)) == len(pairs):
+        return found
+    return {f"{key_text(key)} {at}": value for at, (key, value) in enumerate(pairs, 1)}
 
 
 def _read_tuples(reads: list[Read], tuples: list[Any]) -> list[Any]:
@@ -289,44 +324,17 @@ def _read_tagged(read: Read, pairs: list[Any]) -> list[Any]:
     return read([data for _, data in pairs])
 
 
-def _read_instants(instants: list[datetime]) -> list[str]:
-    """Spell msgpack's times, which are in UTC, like `_time_text`, in a fraction of its time."""
-    texts: list[str] = msgspec.json.decode(to_json(instants).translate(AS_IN_SQLITE, b"Z"))
-    return texts
+def _read_texts(classes: list[type], texts: list[str]) -> list[Any]:
+    with suppress(msgspec.ValidationError):
+        values: list[Any] = msgspec.convert(texts, list[classes[0]])  # type: ignore[valid-type]
+        return values
+    return [_parsed(classes, text) for text in texts]
 
 
-def _time_text(text: str) -> str:
-    """Spell a time as SQLite does, and in UTC if it has a zone, so that its text sorts by time."""
-    time = (
-        read_zoned(text, needs_zone=False) if text.endswith("]") else datetime.fromisoformat(text)
-    )
-    if time.tzinfo is not None:
-        time = time.astimezone(UTC).replace(tzinfo=None)
-    return time.isoformat(" ")
-
-
-def _seconds(text: str) -> float:
-    return msgspec.convert(text, timedelta).total_seconds()
-
-
-def _read_texts(parsers: list[Callable[[str], Any]], texts: list[str]) -> list[Any]:
-    with suppress(*UNPARSED):
-        return [*map(parsers[0], texts)]
-    return [_parsed(parsers, text) for text in texts]
-
-
-def _parsed(parsers: list[Callable[[str], Any]], text: str) -> Any:
-    for parse in parsers:
-        with suppress(*UNPARSED):
-            return parse(text)
+def _parsed(classes: list[type], text: str) -> Any:
+    for cls in classes:
+        with suppress(ValueError, ArithmeticError, LookupError):
+            if cls is datetime and text.endswith("]"):
+                return read_zoned(text, needs_zone=False)
+            return msgspec.convert(text, cls)
     return text  # it belongs to another alternative, such as an enum
-
-
-AS_IN_SQLITE: Final = bytes.maketrans(b"T", b" ")
-UNPARSED: Final = (ValueError, ArithmeticError, LookupError)
-# The types that are stored as text, and are shown as something else.
-TEXT_PARSERS: Final[dict[str, Callable[[str], Any]]] = {
-    "Decimal": Decimal,
-    "datetime": _time_text,
-    "timedelta": _seconds,
-}

@@ -1,16 +1,17 @@
 """Reads statements one by one, from a terminal or from a script."""
 
 import re
-import sqlite3
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from importlib import import_module
 from typing import Final, TextIO
 
+import duckdb
+
 from pyraft_fast._tools.sql.database import Database
 from pyraft_fast._tools.sql.output import Print
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import RaftException, printable
 
 HELP: Final = "End each statement with a semicolon. There are also .tables, .schema and .quit."
 QUIT: Final = (".quit", ".exit")
@@ -33,7 +34,7 @@ class Shell:
         """Prompt for statements until the user quits."""
         with suppress(ImportError):
             import_module("readline")  # which gives `input` line editing and a history
-        self._out.write(f"SQLite {sqlite3.sqlite_version}, on a read-only copy. {HELP}\n")
+        self._out.write(f"DuckDB {duckdb.__version__}, on a read-only copy. {HELP}\n")
         while True:
             try:
                 self.run_script(_typed_lines())
@@ -45,30 +46,28 @@ class Shell:
 
     def _run(self, statement: str) -> None:
         if not statement.startswith("."):
-            with self._database.rows_of(statement) as cursor:
-                if cursor.description is not None:
-                    self._print_rows(cursor, self._out)
+            with self._database.rows_of(statement) as rows:
+                if rows is not None:
+                    self._print_rows(rows, self._out)
             return
 
         command, *names = statement.rstrip(";").split()
-        tables = [table for table in self._database.tables if not names or table.name in names]
         if command == ".tables":
-            self._out.writelines(f"{table.name}\n" for table in tables)
+            self._out.writelines(f"{name}\n" for name in self._database.names)
         elif command == ".schema":
-            for name, columns, *_ in tables:
-                typed = ", ".join(f"{column.name} {column.kind.value}" for column in columns)
-                self._out.write(f"{name} ({typed})\n")
+            for name in names or self._database.names:
+                self._out.write(f"{self._database.schema_of(name)}\n")
         elif command == ".help":
             self._out.write(f"{HELP}\n")
         else:
-            raise RaftException(f"unknown command {command}. {HELP}")
+            raise RaftException(f"unknown command {printable(command)}. {HELP}")
 
 
 def _typed_lines() -> Iterator[str]:
     pending = ""
     with suppress(EOFError):
         while True:
-            line = input("   ...> " if pending else "sqlite> ") + "\n"
+            line = input("   ...> " if pending else "    sql> ") + "\n"
             yield line
             pending += line
             if _is_complete(pending):
@@ -76,7 +75,13 @@ def _typed_lines() -> Iterator[str]:
 
 
 def _is_complete(text: str) -> bool:
-    return text.lstrip()[:1] in ("", ".") or sqlite3.complete_statement(text)
+    """Whether text ends with a semicolon outside of quotes and comments, or needs none."""
+    if text.lstrip()[:1] in ("", "."):
+        return True
+    data = text.encode(errors="replace")  # the places of tokens are counted in bytes
+    tokens = duckdb.tokenize(data.decode())
+    starts = [at for at, kind in tokens if kind != duckdb.token_type.comment]
+    return bool(starts) and data.startswith(b";", starts[-1])
 
 
 def _statements(lines: Iterable[str]) -> Iterator[str]:

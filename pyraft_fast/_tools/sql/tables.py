@@ -4,14 +4,13 @@
     stock: dict[str, int]       the table `stock`, with `key` and `value`
     last_id: int                a column of `shop_fields`, which has one row
 
-Names are the user's. If two would be the same to SQLite, the later one gets an underscore.
+Names are the user's. If two would be the same to DuckDB, the later one gets an underscore.
 """
 
 import base64
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from enum import Enum
 from functools import partial
 from itertools import batched
 from typing import Any, Final, NamedTuple
@@ -31,32 +30,11 @@ KEYS: Final = ".keys()"
 ITEMS: Final = "[]"
 
 
-class Kind(Enum):
-    """The kind of values in a column."""
-
-    INTEGER = "int"
-    REAL = "float"
-    DECIMAL = "Decimal"
-    TEXT = "str"
-    BLOB = "bytes"
-    JSON = "JSON"
-    MIXED = "Any"
-
-
-SCALAR_KINDS: Final = {
-    **{kind.value: kind for kind in Kind},
-    **dict.fromkeys(("bool", "True", "False"), Kind.INTEGER),
-    **dict.fromkeys(("datetime", "date", "time", "UUID"), Kind.TEXT),
-    "timedelta": Kind.REAL,
-    "bytearray": Kind.BLOB,
-}
-
-
 class Column(NamedTuple):
-    """A column, whose name is unique in its table."""
+    """A column, whose name is unique in its table. In a union, each record brings its reader."""
 
     name: str
-    kind: Kind
+    readers: list[Reader]
 
 
 class Table(NamedTuple):
@@ -78,9 +56,7 @@ def tables_of(machines: Iterable[StoredMachine], shows_secrets: bool) -> list[Ta
     ]
     counts = Counter(table.name.lower() for _, table in found)
     names = [
-        f"{machine}_{table.name}"
-        if counts[table.name.lower()] > 1 or table.name.lower().startswith("sqlite_")
-        else table.name
+        f"{machine}_{table.name}" if counts[table.name.lower()] > 1 else table.name
         for machine, table in found
     ]
     pairs = zip(found, distinct(names), strict=True)
@@ -91,7 +67,7 @@ def distinct(names: Iterable[str]) -> list[str]:
     """Make names printable, and add underscores to those that equal an earlier one but for case."""
     taken: dict[str, str] = {}
     for name in map(printable, names):
-        while name.lower() in taken:
+        while not name or name.lower() in taken:
             name += "_"
         taken[name.lower()] = name
     return [*taken.values()]
@@ -137,25 +113,6 @@ def _reader(
     return Reader(described, start, Context(described, facts))
 
 
-def _kind_of(readers: Iterable[Reader]) -> Kind:
-    kinds = set()
-    for reader in readers:
-        if reader.is_secret:
-            return Kind.TEXT
-        kinds |= {_scalar_kind(name) for name in reader.scalars - {"None"}}
-        kinds |= set() if reader.is_scalar else {Kind.JSON}
-    if kinds == {Kind.DECIMAL, Kind.INTEGER}:
-        return Kind.DECIMAL
-    return kinds.pop() if len(kinds) == 1 else Kind.MIXED
-
-
-def _scalar_kind(name: str) -> Kind:
-    """The kind of a type such as "int", or of a value of an enum, which is named by its `repr`."""
-    if name.lstrip("-").isdigit():
-        return Kind.INTEGER
-    return Kind.TEXT if name[:1] in "'\"" else SCALAR_KINDS.get(name, Kind.MIXED)
-
-
 def _decoded(described: Type, stored: Iterable[Any]) -> list[Any]:
     """All bytes are msgpack, except where the type is `bytes` itself."""
     if described == {"bytes": {}}:
@@ -167,7 +124,7 @@ def _single_values(machine: StoredMachine, fields: list[str], shows_secrets: boo
     schema = machine.schema
     readers = {field: _reader(machine, field, schema[field], "", shows_secrets) for field in fields}
     names = distinct(machine.display.attributes.get(field, field) for field in fields)
-    columns = [*map(Column, names, (_kind_of([reader]) for reader in readers.values()))]
+    columns = [*map(Column, names, ([reader] for reader in readers.values()))]
 
     def batches() -> Iterator[list[list[Any]]]:
         yield [
@@ -178,8 +135,37 @@ def _single_values(machine: StoredMachine, fields: list[str], shows_secrets: boo
     return Table(f"{machine.name}_fields", columns, batches, 1)
 
 
+class RecordColumns:
+    """The columns of some record classes: `type` for a union, `extras`, and the fields of all."""
+
+    def __init__(self, records: list[tuple[Record, str | None]]) -> None:
+        self._fields: dict[str, list[Reader]] = {}
+        for record, _ in records:
+            for one in record.fields:
+                self._fields.setdefault(one.name, []).append(one.reader)
+        self.has_tags = any(tag is not None for _, tag in records)
+        self._has_extras = any(record.is_open for record, _ in records)
+
+    def columns(self, *first: Column) -> list[Column]:
+        """Name the columns. The program's names come first to `distinct`, so they stay."""
+        added = ["type"] * self.has_tags + ["extras"] * self._has_extras
+        ours = [*first, *(Column(name, []) for name in added)]
+        own = [*map(Column._make, self._fields.items())]
+        names = distinct(column.name for column in own + ours)
+        columns = [*map(Column, names, (column.readers for column in own + ours))]
+        return columns[len(own) :] + columns[: len(own)]
+
+    def split(self, values: list[Any]) -> list[list[Any]]:
+        """Take apart records that a reader has returned, into a list for each column."""
+        # An item may be None, or of a type that only a release which is being rolled out knows.
+        records = [{**value} if type(value) is dict else {} for value in values]
+        columns = [[record.pop(name, None) for record in records] for name in self._fields]
+        tags = [record.pop(TAG, None) for record in records]
+        return [tags] * self.has_tags + [records] * self._has_extras + columns
+
+
 class DictRows:
-    """The rows of one dict. A union of records has the fields of all, and a column `type`."""
+    """The rows of one dict."""
 
     def __init__(self, machine: StoredMachine, field: str, shows_secrets: bool) -> None:
         self._machine, self._field = machine, field
@@ -190,32 +176,18 @@ class DictRows:
         has_timers = machine.entry.kinds is not None and field in machine.entry.kinds.timers
         self._secret_writes = machine.display.secret_writes * (has_timers and not shows_secrets)
 
-        is_records = not (items.is_secret or items.has_containers or items.scalars - {"None"})
-        self._records = items.records if is_records else []
-        self._fields: dict[str, list[Reader]] = {}  # of each record that has the field
-        for record, _ in self._records:
-            for one in record.fields:
-                self._fields.setdefault(one.name, []).append(one.reader)
-        self._has_tags = any(tag is not None for _, tag in self._records)
-        self._has_extras = any(record.is_open for record, _ in self._records)
+        self._records = [] if items.scalar_classes or items.containers else items.records
+        self._record_columns = RecordColumns(self._records)
 
     def table(self) -> Table:
-        """Describe the table. The program's names come first to `distinct`, so they stay."""
-        own = [Column(name, _kind_of(readers)) for name, readers in self._fields.items()]
-        ours = [Column("key", _kind_of([self._keys]))]
-        if self._has_tags:
-            ours.append(Column("type", Kind.TEXT))
-        if self._has_extras:
-            ours.append(Column("extras", Kind.JSON))
+        """Describe the table."""
+        ours = [Column("key", [self._keys])]
         if not self._records:
-            ours.append(Column("value", _kind_of([self._items])))
-        names = distinct(column.name for column in (*own, *ours))
-        columns = [*map(Column, names, (column.kind for column in (*own, *ours)))]
-
+            ours.append(Column("value", [self._items]))
         machine, field = self._machine, self._field
         name = machine.display.attributes.get(field, field)
-        ordered = columns[len(own) :] + columns[: len(own)]
-        return Table(name, ordered, self._batches, machine.count_of(field))
+        columns = self._record_columns.columns(*ours)
+        return Table(name, columns, self._batches, machine.count_of(field))
 
     def _batches(self) -> Iterator[list[list[Any]]]:
         items = self._machine.items_of(self._field)
@@ -236,28 +208,20 @@ class DictRows:
         scalars = self._keys.scalars
         if self._keys.is_scalar and scalars in ({"int"}, {"str"}):
             return [*map(int, names)] if "int" in scalars else [*names]
-        if "bytes" in scalars and _kind_of([self._keys]) is Kind.BLOB:
+        if self._keys.is_scalar and self._keys.scalar_classes == {bytes}:
             return [None if name == "null" else base64.b64decode(name) for name in names]
         # In `int | str`, 7 and "7" share a name. So a name is JSON only if it cannot be text.
-        has_texts = any(_scalar_kind(name) is not Kind.INTEGER for name in scalars - NO_TEXTS)
+        has_texts = not self._keys.scalar_classes <= {int, bool, float}
         return [_key_of(name, has_texts, self._keys) for name in names]
 
     def _columns(self, rows: list[Any]) -> list[list[Any]]:
         if not self._records:
             return [self._items.read(rows)]
         record = self._records[0][0]
-        if len(self._records) == 1 and _are_all(record, rows) and not self._has_tags:
+        if len(self._records) == 1 and _are_all(record, rows) and not self._record_columns.has_tags:
             extras = [record.extras(rows)] if record.is_open else []
             return [*extras, *record.columns(rows, is_tagged=False).values()]
-
-        # An item may be None, or of a type that only a release which is being rolled out knows.
-        records = [row if type(row) is dict else {} for row in self._items.read(rows)]
-        columns = [[row.pop(name, None) for row in records] for name in self._fields]
-        tags = [row.pop(TAG, None) for row in records]
-        return [tags] * self._has_tags + [records] * self._has_extras + columns
-
-
-NO_TEXTS: Final = frozenset({"None", "float"})
+        return self._record_columns.split(self._items.read(rows))
 
 
 def _are_all(record: Record, rows: list[Any]) -> bool:

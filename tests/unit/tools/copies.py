@@ -2,8 +2,9 @@
 
 import io
 import json
-import sqlite3
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import contextmanager
+from decimal import Decimal
 from typing import Any
 
 from pyraft_fast._calling.snapshots import read_stores
@@ -11,7 +12,8 @@ from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._tools import repair as repair_tool
 from pyraft_fast._tools.data.stored_machines import StoredMachine, machines_in
 from pyraft_fast._tools.sql import command
-from pyraft_fast._tools.sql.database import Database
+from pyraft_fast._tools.sql.database import Database, opened
+from pyraft_fast._tools.sql.output import print_json
 from pyraft_fast._tools.sql.tables import tables_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
@@ -41,7 +43,9 @@ def printed(path: str, *words: str, typed: io.StringIO | None = None) -> str:
 
 
 def objects(path: str, query: str, *flags: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(printed(path, query, "--json", *flags))
+    found: list[dict[str, Any]] = json.loads(
+        printed(path, query, "--json", *flags), parse_float=Decimal
+    )
     return found
 
 
@@ -49,14 +53,26 @@ def rows(path: str, query: str, *flags: str) -> list[tuple[Any, ...]]:
     return [tuple(row.values()) for row in objects(path, query, *flags)]
 
 
-def ask(bench: Bench, query: str, shows_secrets: bool = False) -> list[Any]:
-    """Query the data of a node that never starts."""
+@contextmanager
+def database_of(bench: Bench, shows_secrets: bool = False) -> Iterator[Database]:
+    """The data of a node that never starts."""
     tables = tables_of(machines_in(bench.store).values(), shows_secrets)
-    with (
-        closing(sqlite3.connect(":memory:", autocommit=True)) as connection,
-        Database(connection, tables, ProgressLine(None)).rows_of(query) as cursor,
-    ):
-        return cursor.fetchall()
+    with opened(tables, ProgressLine(None)) as database:
+        yield database
+
+
+def answer(database: Database, query: str) -> list[tuple[Any, ...]]:
+    """The rows that --json prints. A number with a point becomes a Decimal."""
+    out = io.StringIO()
+    with database.rows_of(query) as found:
+        assert found is not None
+        print_json(found, out)
+    return [tuple(row.values()) for row in json.loads(out.getvalue(), parse_float=Decimal)]
+
+
+def ask(bench: Bench, query: str, shows_secrets: bool = False) -> list[tuple[Any, ...]]:
+    with database_of(bench, shows_secrets) as database:
+        return answer(database, query)
 
 
 def repair(

@@ -1,10 +1,9 @@
 """SQL and repairs agree with a dict, through failed writes, expiry, releases and failovers."""
 
-import json
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from decimal import Decimal
 from random import Random
 from typing import Annotated, Any
@@ -135,14 +134,9 @@ class Model:
     def check(self) -> None:
         path = backup(self.cluster)
         tenant = "tenant" if self.releases[0] is Ledger else "customer"
-        found = rows(path, f"SELECT key, {tenant}, amount, at, tags FROM events")
+        found = rows(path, f'SELECT key, {tenant}, amount, "at", tags FROM events')
         assert self.events == {
-            id: Event(
-                name,
-                Decimal(str(amount)),
-                datetime.fromisoformat(at).replace(tzinfo=UTC),
-                json.loads(tags),
-            )
+            id: Event(name, amount, datetime.fromisoformat(at), tags)
             for id, name, amount, at, tags in found
         }
 
@@ -150,11 +144,10 @@ class Model:
         for event in self.events.values():
             if event.amount > -5:
                 totals[event.tenant] += event.amount
-        total = "decimal_sum(amount) COLLATE decimal" if self.is_wide else "sum(amount)"
-        query = f"SELECT {total}, {tenant} FROM events WHERE amount > -5 GROUP BY 2 ORDER BY 1, 2"
-        assert [(Decimal(str(total)), name) for total, name in rows(path, query)] == sorted(
-            (total, name) for name, total in totals.items()
+        query = (
+            f"SELECT sum(amount), {tenant} FROM events WHERE amount > -5 GROUP BY 2 ORDER BY 1, 2"
         )
+        assert rows(path, query) == sorted((total, name) for name, total in totals.items())
 
 
 @pytest.mark.parametrize("seed", sample(1, range(4)))
