@@ -1,7 +1,8 @@
 # Digests and validates all of a large value. Included by _keyspace.pyx.
 #
 # The checks after a handler see only a few entries of a large container. A later log entry makes
-# every node look at the rest; `_store.full_checks` applies it.
+# every node look at the rest; `_store.full_checks` applies it. The nodes also compare all their data
+# in this way when their digests resume (`_server.digests.old_levels`).
 #
 # Unlike a command's digest, this one covers data of any age, which one node may have from the log
 # and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a
@@ -95,6 +96,16 @@ cdef object rejoined(str text):
         return text.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape")
     except UnicodeEncodeError:
         return None
+
+
+def digest_of_all(Keyspace data not None, /):
+    """The digest of all keys, values and deadlines, whatever the order of the keys."""
+    cdef u64 total = 0
+    cdef u64 value_digest
+    for key in list(dict.keys(data)):
+        value_digest = FullCheck(data, key, PY_SSIZE_T_MAX // 2).digest
+        total += mixed(safe_digest(key, WHOLE), mixed(value_digest, data.deadlines.digest_of(key)))
+    return total
 
 
 def keys_of_containers(Keyspace data not None, /):

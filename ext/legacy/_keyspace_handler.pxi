@@ -6,7 +6,6 @@
 #     tracker.old_notes  records which keys the handler touches (_keyspace_old_notes.pxi)
 #     tracker.stored     checks the containers that it has stored or fetched (_keyspace_writing.pxi)
 #     checker            words errors and warnings, and undoes changes (`OldChecker`)
-#     outcome            gets the digest of its changes (_keyspace_outcome.pxi)
 #
 # The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.calls` runs the
 # handler's `node.call`s; it is None until one occurs.
@@ -24,13 +23,12 @@ cdef class WriteHandler:
     cdef object store
     cdef object checker
     cdef KeyTracker tracker
-    cdef Outcome outcome
     cdef Keyspace data
     cdef Deadlines deadlines
 
     def __init__(self, run, store, checker, /):
         self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
-        self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
+        self.data, self.deadlines = store.data, store.deadlines
         self.name = checker.handler
 
     def call(self, node, words, /):
@@ -51,9 +49,7 @@ cdef class WriteHandler:
             expiring = self.store
 
         stored.words, stored.checker = words, self.checker
-        # Touched keys are recorded if an outcome is being computed, or if this level may have to
-        # undo a change (`keeps_values`).
-        tracker.old_notes.begin(self.outcome.is_open or stored.keeps_values)
+        tracker.old_notes.begin()
         tracker.notes.begin(expiring)
         tracker.name_handler(self.name)
         cdef Runner outer = tracker.enter(tracker.rules().in_write)
@@ -79,14 +75,14 @@ cdef class WriteHandler:
         return result
 
     cdef inline int end(self, object result, object error) except -1:
-        """Check and digest the handler's changes, and reset the notes for the next run.
+        """Check the handler's changes, and reset the notes for the next run.
 
         Returns whether it is known to have changed data. Raises TypeError for an unstorable value.
         """
-        cdef u64 changes = 0
+        cdef bint has_changed = False
         cdef StoredContainers stored = self.tracker.stored
         # This maps each written key to a bool, and each key that was only fetched to its digest at
-        # that time. It is None if the keys were not recorded.
+        # that time.
         cdef dict touched = self.tracker.old_notes.end()
         self.tracker.notes.end()
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
@@ -129,17 +125,15 @@ cdef class WriteHandler:
             if stored.unsurveyed:
                 PyDict_Clear(stored.unsurveyed)
 
-            # Replace members of enums by their values first, since the digest must cover the values
-            # as they will stay. `changes` is 0 if no key has changed.
+            # Replace members of enums by their values first, since we must compare the values as
+            # they will stay.
             if stored.with_enums:
                 stored.store_enums(self.data)
-            if touched:
-                changes = digest_changes(touched, stored, self.data, self.deadlines)
-                self.outcome.word += changes  # `word` is the running command's digest
+            has_changed = has_written or has_changed_keys(touched, stored, self.data)
             stored.words = stored.shared_ids = stored.used_keys = stored.touched_keys = None
-            if (changes or has_written) and refusal is not None:
+            if has_changed and refusal is not None:
                 self.checker.note_kept_changes(refusal)
-        return changes != 0 or has_written
+        return has_changed
 
     cdef int check_replaced_lists(self) except -1:
         """Warn if the handler has changed a list after a built-in command had replaced it.
@@ -163,7 +157,7 @@ cdef class WriteHandler:
 cdef int assign_for_old_handler(Keyspace data, object key, object value, Assignment how) except -1:
     """The rest of `Keyspace.assign`."""
     cdef KeyTracker tracker = data.tracker
-    # A shortcut for a simple value that needs no check, when only the outcome must know.
+    # A shortcut for a simple value that needs no check, when only the notes must know.
     if is_stored_as_is(value) and is_latin1(<PyObject*> key) and tracker.is_unobserved():
         if how == BY_SUBSCRIPT:
             data.drop_expiry(key)

@@ -1,7 +1,7 @@
-# Records and digests the keys that a handler touches below level 12. Included by _keyspace.pyx.
+# Records the keys that a handler touches below level 12. Included by _keyspace.pyx.
 #
-# The tracker adds a note at each access. When the handler ends, `WriteHandler` makes its outcome
-# from them. The tracker leaves out what `node.call` does, which counts by its words.
+# The tracker adds a note at each access. The notes tell whether a handler that has failed has
+# changed data, and whether an undo has restored them. They leave out what `node.call` does.
 
 
 @cython.final
@@ -9,9 +9,9 @@
 cdef class OldNotes:
     """The notes of one run. Runs do not nest, and `end` must follow even if the handler raises."""
 
-    # Says how each key was touched. It is None if neither an outcome nor an undo needs that.
+    # Says how each key was touched. It is None outside a run.
     #
-    #   True     it was assigned a new value or deadline, and is digested in full
+    #   True     it was assigned a new value or deadline
     #   False    it was changed in another way, such as by `del`
     #   an int   its container was only fetched, and had this digest, which is compared at the end
     cdef dict touched_keys
@@ -21,8 +21,8 @@ cdef class OldNotes:
     cdef set long_lists  # keys whose lists the handler has got as deques
     cdef dict replaced_lists  # key -> a list that a command has replaced, and its copy; or None
 
-    cdef inline int begin(self, bint has_outcome) except -1:
-        self.touched_keys = {} if has_outcome else None
+    cdef inline int begin(self) except -1:
+        self.touched_keys = {}
         self.long_lists = self.first_digests = None
         return 0
 
@@ -86,30 +86,17 @@ cdef class OldNotes:
         return replaced_lists
 
 
-cdef u64 digest_changes(
-    dict touched, StoredContainers stored, Keyspace data, Deadlines deadlines
-) except? 0:
-    """The digest of what a plain handler has changed.
-
-    `OldNotes` explains the values in `touched`.
-    """
-    cdef u64 total = 0
-    cdef u64 now
+cdef bint has_changed_keys(dict touched, StoredContainers stored, Keyspace data) except -1:
+    """Whether a handler is known to have changed data. `OldNotes` explains `touched`."""
     cdef PyObject* found
     for key, before in touched.items():
         found = PyDict_GetItemWithError(data, key)
-        if found is NULL:
-            now = 1  # stands for a removed key
-        elif before is True and not stored.is_faulty(key, <object> found):
-            # A faulty value may contain itself, and so must not be digested without limits.
-            now = stored_digest(<object> found, True, WHOLE)
-        else:
-            now = in_place_digest(<object> found, stored)
-
         # A container that was only fetched counts if its digest has changed since.
-        if before is True or before is False or now != <u64> before:
-            total += mixed(safe_digest(key), mixed(now, deadlines.digest_of(key)))
-    return total
+        if type(before) is bool or found is NULL:
+            return True
+        if in_place_digest(<object> found, stored) != <u64> before:
+            return True
+    return False
 
 
 cdef u64 in_place_digest(object value, StoredContainers stored) except? 0:

@@ -437,10 +437,6 @@ cdef class StoredContainers(ValueCheck):
             self.check_later(key)
             return UNSTORABLE
 
-        # A full check also compares the nodes, which a survey does not. So a value that may have
-        # changed in place needs one, even if we have just visited all of it.
-        if self.is_partial and (not is_new or key in self.fetched):
-            self.check_later(key)
         if self.is_partial and not is_new:
             self.check_at_end(key)
         if self.has_enums:

@@ -297,9 +297,8 @@ class ValueCheck:
 
 @final
 class StoredContainers(ValueCheck):
-    unchecked: Final[dict[Any, set[str | None]]]
-
     faulty: Final[set[Any]]
+    unchecked: Final[dict[Any, set[str | None]]]
 
     keeps_values: bool
     tracks_holds: bool
@@ -313,6 +312,7 @@ class StoredContainers(ValueCheck):
     def may_have_changed_others(self, data: Keyspace, keys: Iterable[Any], /) -> bool: ...
     def forget_change(self, key: Any, /) -> None: ...
 
+def digest_of_all(data: Keyspace, /) -> int: ...
 def keys_of_containers(data: Keyspace, /) -> list[Any]: ...
 def separate_shared(data: Keyspace, key: Any, copier: Callable[[Any], Any], /) -> bool: ...
 

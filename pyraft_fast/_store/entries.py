@@ -18,7 +18,7 @@ def do_count(context: Context, words: Words) -> None:
 
 
 def do_full_check(context: Context, words: Words) -> None:
-    """Apply `FULL_CHECK database keys`, which digests and validates all of those keys' values."""
+    """Apply `FULL_CHECK database keys`, which validates all of those keys' values."""
     databases = context.store.databases
     databases.full_checks.run(databases.enter(words[1]), words[2])
 

@@ -1,17 +1,16 @@
 """Checks large containers in full, a little after write handlers below level 12 have used them.
 
 A handler that fetches a dict of 100,000 records may change any of them. Looking at them all after
-each call would be too slow, so the check and the digest that follow a handler see only a few. A
-difference between nodes, or a value that cannot be stored, could hide in the rest.
+each call would be too slow, so the check that follows a handler sees only a few. A shared part, or
+a value that cannot be stored, could hide in the rest.
 
-So the key is noted in `tracker.stored.unchecked`, and `_server.digests.check_scheduler` later
+So the key is noted in `tracker.stored.unchecked`, and `_legacy.server.check_scheduler` later
 proposes a log entry with such keys. For each of them, every node then
 
-- digests the whole value, so that the nodes can be compared,
 - replaces members of enums by their values, as a snapshot would, and copies shared parts, and
 - looks for a *fault*: a part that cannot be stored, and so makes snapshots fail.
 
-The noted keys and the faults are local to a node, and are in no snapshot. So the entry's digest
+The noted keys and the faults are local to a node, and are in no snapshot. So the entry's effect
 must depend only on its words and the data.
 
 Sizes and costs are counted in *values*: the elements of a container at all depths.
@@ -39,7 +38,7 @@ from pyraft_fast._store.unstorable import SHOWN_MAX, snapshot_fault
 
 logger = get_logger(__name__)
 
-FULL_CHECK: Final = "full check"  # the name of the entry, and the start of its outcomes' names
+FULL_CHECK: Final = "full check"  # the name of the entry
 VALUES_MAX: Final = 1_000_000  # in one container; a larger one would hold up clients for too long
 UNLIMITED_VALUES: Final = 1 << 40
 ENTRY_VALUES_MAX: Final = 100_000  # after so many, an entry leaves its other keys for the next
@@ -64,11 +63,6 @@ def name_of(store: Database, key: Key) -> str:
     """Name a key in a message."""
     name = f"key {key!r:.{SHOWN_MAX}}"
     return f"{name} in database {store.number}" if store.number else name
-
-
-def handlers_in(outcome_name: str) -> list[str]:
-    """Extract the handlers from a name like "full check of key 'a' after pay, refund"."""
-    return outcome_name.rpartition(" after ")[2].split(", ")
 
 
 class FullChecks:
@@ -97,13 +91,11 @@ class FullChecks:
 
     def _check(self, store: Database, key: Key) -> int:
         """Check one key, and return how many values that took."""
-        # The digest's name lists the handlers that fetched the key, so a repair can blame them.
         name = name_of(store, key)
         handlers = sorted(filter(None, store.tracker.stored.unchecked.pop(key, ())))
-        suspects = f" after {', '.join(handlers) or 'a handler'}"
         check = FullCheck(store.data, key, VALUES_MAX)
-        # Nodes compare only the number, so the name may hold this node's own list of handlers.
-        self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
+        # A check can follow the removal of the last handler, when digests are compared again.
+        self._outcome.add_check(FULL_CHECK, mix(digest(key), check.digest))
 
         cost = KEY_COST + min(check.values, VALUES_MAX)
         fault = ""

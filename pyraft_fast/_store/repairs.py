@@ -15,8 +15,8 @@ suspension records the two *sides* of the difference, with the time at which eac
 Once all nodes of either side have been restarted, the settings may agree, and the leader ends the
 suspension. Ending it at any restart would cost another repair while node 2 still differs from 3.
 
-A full check (`full_checks`) comes some time after handlers have used a value. It can therefore name
-only the handlers that may have caused a difference.
+Earlier releases also find differences in a full check (`full_checks`), some time after handlers
+have used a value. Their entries then name the handlers that may have caused it, as *suspects*.
 """
 
 import json
@@ -81,11 +81,7 @@ class Declaration(NamedTuple):
 
     def words(self) -> list[Any]:
         """The entry. Older releases can read one that has no suspects and no sides."""
-        if self.sides:
-            return [REPAIR, *self]
-        if self.suspects:
-            return [REPAIR, *self[:-1]]
-        return [REPAIR, *self[:-2]]
+        return [REPAIR, *(self if self.sides else self[:-2])]
 
 
 class RepairedDatabases(NamedDatabases, Protocol):

@@ -78,7 +78,7 @@ LONG_SCRIPT_REPLIES: Final = 7  # a script can get a reply of more than 1,048,57
 # ignoring it.
 UNUSABLE_BOUNDS: Final = 8
 STORED_ENUMS: Final = 8  # a handler's members of str and int enums are stored as their values
-# Full checks compare the large containers of all nodes, and RAFT.REPAIR PRUNE removes faults.
+# Full checks visit all of a large container, and RAFT.REPAIR PRUNE removes faults.
 FULL_CHECKS: Final = 8
 # RAFT.ONCE carries a hash of its command, so that another command with the same session and number
 # does not get the stored answer.
@@ -181,7 +181,6 @@ SCOPED_KEYS: Final = 12
 BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
 HIDDEN_FROM_MACHINES: Final = 12  # a machine's write does not find expired keys in `node.data`
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
-FINAL_REPLIES: Final = 12  # output waits until a majority has confirmed a handler's outcome
 # RESTORE reads the short length fields of some listpacks, and names the types of Redis 8.12.
 LATER_RDB_FORMS: Final = 12
 WAL_FILES: Final = 12  # a node renames its `*.log` files to `*.wal`
@@ -211,3 +210,6 @@ FORGOTTEN_NAMES: Final = (
 DEEP_REPAIRS: Final = (
     13  # a repair keeps the parts of an inner record or dict that it does not name
 )
+# A plain handler's outcome is the digest of its net changes. We cannot compute the outcomes of
+# earlier levels, and so neither record nor compare them (`_server.digests.old_levels`).
+HANDLER_OUTCOMES: Final = 13

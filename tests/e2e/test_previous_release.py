@@ -6,6 +6,7 @@
 import os
 import subprocess
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +39,23 @@ with Client(sys.argv[2]) as client:
         count += 1
         assert client[Journal].note(sys.argv[1]) == client[Journal].count(sys.argv[1]) == count
 print(count)
+"""
+SHOP = """
+from pyraft_fast import raft
+
+@raft.write_handler
+def order(node, key: raft.Key):
+    orders = node.data.setdefault(key, {"count": 0, "lines": []})
+    orders["count"] += 1
+    orders["lines"].append({"number": orders["count"]})
+    return orders["count"]
+
+@raft.write_handler
+def is_node(node, nid: str):
+    node.data["is_node"] = int(node.nid == nid)
+    return node.data["is_node"]
+
+raise SystemExit(raft.make_default_node(handlers=[order, is_node]).run())
 """
 
 
@@ -112,6 +130,60 @@ def test_nodes_of_both_releases_store_the_same(tmp_path: Path, level: int) -> No
             assert "[ERROR]" not in node.text()
             assert "other code" not in node.text()
         assert not writer.refusals("journal.note")
+    finally:
+        made.cleanup()
+
+
+def test_a_cluster_with_handlers_is_upgraded_from_level_12(tmp_path: Path) -> None:
+    """The releases hash a handler's write differently, and neither may blame the other for that."""
+    (program := tmp_path / "shop.py").write_text(SHOP)
+    made, old = Cluster(tmp_path, 3, [str(program)]), released(12)
+
+    def leads(node: Node) -> bool:
+        if node.role() != "leader":
+            ask(made.leader(), "RAFT", "TRANSFER", node.nid)
+        return made.leader() is node
+
+    def write_with_each_leader() -> None:
+        for node in made.nodes:
+            eventually(partial(leads, node), what=made.tails)
+            writer.wait_for("order", 9)
+
+    try:
+        for node in made.nodes:
+            node.python, node.env = old
+        first, second, third = made.start(*PATIENT).nodes
+        eventually(lambda: ask(first, "order", "first"), what=made.tails)
+        writer = Writer(made.nodes, "order orders", "incr sum", SCRIPT)
+        try:
+            # A killed node replays the entries whose outcomes the other release has recorded.
+            steps = (first, CURRENT), (first, old), (first, CURRENT), (second, CURRENT)
+            for node, release in (*steps, (third, CURRENT)):
+                node.kill()
+                node.python, node.env = release
+                node.start()
+                made.wait_ready()
+                write_with_each_leader()
+            assert first.info()["raft_level"] == "12"
+            assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
+            second.kill()
+            second.start()
+            made.wait_ready()
+            writer.wait_for("order", 9)
+        finally:
+            writer.stop()
+
+        count = ask(first, "order", "orders")
+        assert 0 < count - writer.done["order"] <= writer.unknown["order"] + 1
+        assert not any("has the same data" in error for error in writer.errors.get("order", ()))
+        index = int(first.info()["raft_applied_index"])
+        for node in made.nodes:
+            eventually(lambda node=node: int(node.info()["raft_digests_agreed_by_all"]) >= index)
+            assert "differ" not in node.text() and "another outcome" not in node.text()
+
+        assert ask(first, "is_node", third.nid) == 0
+        eventually(lambda: "'is_node' had a different" in first.text(), what=made.tails)
+        assert eventually(lambda: ask(third, "GET", "is_node")) == "0"
     finally:
         made.cleanup()
 

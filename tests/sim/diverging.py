@@ -17,7 +17,7 @@ from pyraft_fast._consensus.transport import snapshots
 from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
 from pyraft_fast._server.repair.reload import HarmlesslyOverruled
-from pyraft_fast._store.rules import FINAL_REPLIES
+from pyraft_fast._store.rules import HANDLER_OUTCOMES
 from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
 from tests.sim.clients import WATCH_SECONDS
@@ -172,7 +172,7 @@ class Diverging:
                 self.world.now + NOTICE_SECONDS,
                 lambda: answer.done() or bool(self.struck),  # noqa: B023
             )
-            if kind == "handler" and machine.host.store.level >= FINAL_REPLIES:
+            if kind == "handler" and machine.host.store.level >= HANDLER_OUTCOMES:
                 reads = [self._send(one, "hget", "drawn", field) for one in self.members]
                 self.told += [(field, future) for future in (answer, *reads)]
             self.world.run(self.world.now + self.random.choice((0.001, 0.02)))

@@ -22,11 +22,7 @@ Terms
 What digests miss
 -----------------
 - Replies, reads, and the order in which new keys were added.
-- Below level 12, which has the journal: a handler's change inside a stored container, if that has
-  over a million values, if the change is in the middle of a text over 16 KiB, if the handler loops
-  over more than 4,096 keys, or if it has kept the container from an earlier command.
-- Also below level 12: a change inside a large container just before all nodes restart, or while
-  100,000 other keys wait for their check. It is compared when a handler next fetches that key.
+- Below level 13, everything while the program has handlers, until the level rises (`old_levels`).
 - A wrong result of a built-in write, unless its entry is sampled. Even then, only the length and
   the ends of a large value are compared.
 - In a cluster of one node, a different replay of the last 0.1 seconds before a power cut, or of
@@ -40,11 +36,12 @@ Modules
     culprit.py           narrows a difference down to one entry and one command
     held_replies.py      delays output until its data are confirmed
     confirmations.py     asks the other nodes for that, and answers them
+    late_nodes.py        names the nodes whose confirmation is overdue
     ties.py              decides whose data may count if no majority agrees, without I/O
     peers.py             remembers which nodes could send a snapshot, and which are stuck
     marker.py            keeps a node that stopped for a difference from starting again
     outcomes.py          compares a replay after a crash with this node's own first run
-    check_scheduler.py   below level 12, has large containers digested in full, in a later entry
+    old_levels.py        leaves out what earlier releases hash differently
 
 All of this runs in the serving loop's thread. Only the file of outcomes is synced in another.
 A handler's reply waits for a report, so the modules that make and compare reports are compiled, and

@@ -235,6 +235,10 @@ class DigestComparer:
             peer = self._peers[nid] = PeerDigests()
         peer.mode = report.mode
         if report.mode == OFF:
+            # A node whose digests are only paused excludes us. It may be replaying an old part of
+            # the log, so its mode says nothing about the entries that we have yet to confirm.
+            if self._nid in report.excluded:
+                peer.mode = ""
             self._update_flags()
             return
 
@@ -322,9 +326,9 @@ class DigestComparer:
         """The highest index up to which a majority is known to have this node's data.
 
         It is computed like Raft's commit index. A node in mode `off` sends no digests, so waiting
-        for it would never end. It counts as agreeing up to NEVER.
+        for it would never end. It counts as agreeing up to NEVER. So do all, while ours is `off`.
         """
-        if not self.voters:
+        if not self.voters or self._running_digest.mode == OFF:
             return self._running_digest.index
         indexes = Numbers()
         for nid in self.voters:
@@ -334,6 +338,8 @@ class DigestComparer:
     def confirmed(self) -> int:
         """Like `agreed`, by only those reports that vouch for the data to this node."""
         applied = self._running_digest.index
+        if self._running_digest.mode == OFF:
+            return applied
         indexes = Numbers()
         for nid in self.voters:
             peer = self._peers.get(nid)

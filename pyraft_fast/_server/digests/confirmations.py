@@ -29,7 +29,7 @@ from typing import Final
 from pyraft_fast._server.digests.comparer import DigestComparer, DigestReport, encode
 from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.digests.peers import REPORT_SECONDS
-from pyraft_fast._server.digests.running_digest import RunningDigest
+from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._server.digests.ties import ROWS_MAX, Testimony
 from pyraft_fast._server.state import ReplicaState
 
@@ -156,15 +156,16 @@ class Confirmations:
 
     def _note(self, index: int, until: int) -> bytes:
         """Encode a report of the sums at `index`. It is empty if we cannot tell them."""
-        sums = self._running_digest.sums_at(index)
+        mode = self._running_digest.mode
+        # An earlier release may ask before it has heard that our digests are paused.
+        sums = ((0, 0), None) if mode == OFF else self._running_digest.sums_at(index)
         if sums is None or self._state.is_partial() or self._state.is_halted:
             return b""
-        mode, excluded = self._running_digest.mode, self.excluded()
-        return encode(DigestReport(mode, index, sums[0], sums[1], [], excluded, until))
+        return encode(DigestReport(mode, index, sums[0], sums[1], [], self.excluded(), until))
 
     def excluded(self) -> list[str]:
         """The members that must not count our next report."""
-        if self._has_testified:
+        if self._has_testified or self._running_digest.is_paused:
             return self._comparer.others()
         return [*self._absent] if self._running_digest.due else []
 

@@ -289,12 +289,12 @@ class DivergenceMonitor:
 
     def info(self) -> dict[str, object]:
         """Return the fields about digests and repairs for INFO."""
-        comparer = self.comparer
+        comparer, is_on = self.comparer, self.running_digest.mode != OFF
         return {
             "digests": self.running_digest.mode,
             "digests_count": self.running_digest.count,
-            "digests_agreed": comparer.agreed() if self.running_digest.every else 0,
-            "digests_agreed_by_all": comparer.agreed_by_all() if self.running_digest.every else 0,
+            "digests_agreed": comparer.agreed() if is_on else 0,
+            "digests_agreed_by_all": comparer.agreed_by_all() if is_on else 0,
             "digests_differing": sorted(comparer.differing()),
             **self._host.store.databases.repairs.info(),
         }

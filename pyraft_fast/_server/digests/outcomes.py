@@ -12,7 +12,8 @@ edited handler may replay the log for as long as its outcomes match them.
 An outcome consists of two digests: `machines` for the commands of machines, and `keys` for all
 others. A record also names the index of the record before it, and so states that the entries in
 between had no outcome. A missing record only leaves its entries unchecked, so disk errors are
-logged and never stop the node. `_storage.outcomes` has the file format.
+logged and never stop the node. `_storage.outcomes` has the file format. Below level 13, an entry
+with a handler gets no record (`old_levels`).
 
 Each turn calls `write` before it sends replies, so a reply does not leave before its record is in
 the file.
@@ -27,6 +28,7 @@ from typing import Final, NoReturn, Protocol
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._keyspace import Outcome
 from pyraft_fast._output.development import is_under_dev
+from pyraft_fast._server.digests.old_levels import has_old_outcome
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CURE as EDIT_CURE
@@ -40,6 +42,8 @@ from pyraft_fast._storage.outcomes import (
     RecordedOutcomes,
     encode_outcomes,
 )
+from pyraft_fast._store.agreement import HandlerVersion
+from pyraft_fast._store.rules import HANDLER_OUTCOMES
 from pyraft_fast.future import run_serving_callback
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
@@ -47,6 +51,13 @@ CURE: Final = (
     "The command probably depends on something outside the log that has changed, such as a "
     "module, a file, a setting, the time zone or the processor. Undo that change, start the node "
     "and stop it cleanly (Ctrl-C or SIGTERM), so that its commands need not run again"
+)
+
+
+HANDLER_CURE: Final = (
+    "A write handler must use node.now() and node.random instead of the clock and random numbers. "
+    "If it reads a setting, a file or the time zone, undo the change to that, start the node and "
+    "stop it cleanly (Ctrl-C or SIGTERM), so that its commands need not run again"
 )
 
 
@@ -97,8 +108,8 @@ class OutcomeLog:
         stall.know_earlier_runs(self._may_have_run)
 
     def _may_have_run(self, index: int) -> bool:
-        """Whether an earlier run may have applied this entry. Without outcomes, any may have."""
-        return index <= self.recorded_index or not self._outcome.is_on
+        """Whether an earlier run may have applied this entry. Without records, any may have."""
+        return index <= self.recorded_index or self._host.store.level < HANDLER_OUTCOMES
 
     def open(self, incarnation: int, snapshot_index: int) -> None:
         """Load what earlier runs have recorded, each time that consensus starts on new files."""
@@ -133,9 +144,9 @@ class OutcomeLog:
         If the outcome differs and the node must not go on, it stalls after the entry.
         """
         machines, keys = self._outcome.machines, self._outcome.keys
-        must_record = True
+        must_record = not has_old_outcome(self._host.store)
         if index <= self.recorded_index:
-            must_record = self._check_replayed(index, term, machines, keys)
+            must_record = must_record and self._check_replayed(index, term, machines, keys)
             if index == self.recorded_index:
                 # From here on, no record would catch an edited handler.
                 self._versions.chooser.set_comparing(False)
@@ -151,30 +162,9 @@ class OutcomeLog:
         recorded = self._recorded.take(index, term, has_outcome)
         if recorded is not None and recorded != (machines, keys):
             return self._excuse_or_stall(index)
-
-        if keys and self._may_hide_edit():
-            text = (
-                f"in entry {index} of the log, an edited handler may have changed a value "
-                "that is too large to compare"
-            )
-            self._stall_after(index, text)
         return recorded is None and has_outcome
 
-    def _may_hide_edit(self) -> bool:
-        """Whether, under `pyraft-fast dev`, a matching outcome fails to prove an edit harmless.
-
-        An outcome covers only part of a large container. If an edited handler has run and such a
-        container still awaits its full digest (`check_scheduler`), it may hold other data than in
-        the first run.
-        """
-        versions = self._versions
-        has_run_edits = not versions.chooser.accepted.keys().isdisjoint(versions.chooser.used)
-        if not has_run_edits or versions.chooser.may_accept or not is_under_dev():
-            return False
-        stores = self._host.store.databases.selectable()
-        return any(any(store.tracker.stored.unchecked.values()) for store in stores)
-
-    def _stall_after(self, index: int, text: str, cure: str = CURE) -> None:
+    def _stall_after(self, index: int, text: str, cure: str) -> None:
         """Make the node stall as soon as the applier has finished the current entry.
 
         `cure` is advice for the operator. The two flags say that the entry has changed the data and
@@ -195,14 +185,29 @@ class OutcomeLog:
         versions = self._versions
 
         if not versions.chooser.may_accept:
-            is_edited = any(has_command(versions.chooser.on_probation, name) for name in names)
-            self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
+            if any(has_command(versions.chooser.on_probation, name) for name in names):
+                self._stall_after(index, text, EDIT_CURE)
+            elif names and all(map(self._is_unchanged_handler, names)):
+                text += "; its code has not changed, so the handler is not deterministic"
+                self._stall_after(index, text, HANDLER_CURE)
+            else:
+                self._stall_after(index, text, CURE)
             return False
 
         if what not in self._warned:
             self._warned.add(what)
             self._host.log_warn(f"{text}; accepting the new results")
         return True
+
+    def _is_unchanged_handler(self, name: str) -> bool:
+        """Whether a command is a plain handler, and has the code that the agreement names."""
+        commands = self._host.store.agreement.commands
+        agreed = {key: version for key, version in commands.items() if has_command([key], name)}
+        has_code = self._versions.announcer.functions.has_code
+        return bool(agreed) and all(
+            isinstance(version, HandlerVersion) and has_code(key, version)
+            for key, version in agreed.items()
+        )
 
     def export(self, first: int, last: int) -> bytes:
         """Encode the outcomes of applied entries, so that a restore can check its replay.

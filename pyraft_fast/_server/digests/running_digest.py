@@ -21,6 +21,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._native._keyspace import DigestedCommand, mix
+from pyraft_fast._server.digests.old_levels import digest_of_data, pauses_digests
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Store
@@ -33,6 +34,10 @@ SAMPLE_EVERY: Final = 16  # entries; this costs less than 2 % of the serving sid
 ENTRIES_MAX: Final = 4096  # digests that are kept
 COMMANDS_MAX: Final = 64 * 1024  # digests of commands that are kept
 WORD: Final = (1 << 64) - 1  # the mask that keeps a sum within 64 bits
+# This is added to the `since` of sums that begin with a digest of all data. A node that loads a
+# snapshot of the same entry without sums begins with 0, and must not seem to have the same start.
+AFTER_PAUSE: Final = 1 << 62
+PAUSED_HANDLERS: Final = "handlers below level 13"  # stands for a command in that entry
 
 
 # A running sum is (since, total), and covers the entries after index `since`.
@@ -51,7 +56,8 @@ class RunningDigest:
 
     An entry is sampled if its index is a multiple of `every`, which is 0 in mode `off`. For such an
     entry, the applier calls `begin`, runs each command through `digested`, and calls `end`. For any
-    other entry that has an outcome, it calls only `end`. The applier also advances `index`.
+    other entry that has an outcome or changes the agreement, it calls only `end`. The applier also
+    advances `index`. While the digests are paused (`old_levels`), only `mode` says `off`.
     """
 
     def __init__(self, mode: str, store: Store) -> None:
@@ -82,6 +88,10 @@ class RunningDigest:
         self._commands = 0  # in `_details`
         self._removed = 0  # the store's count of expired keys when the current entry began
 
+    @property
+    def is_paused(self) -> bool:
+        return self.mode == OFF and self.every != 0
+
     def members_changed(self, is_alone: bool) -> None:
         self.has_peers = not is_alone
 
@@ -91,8 +101,8 @@ class RunningDigest:
 
     def require_confirmation(self, index: int, has_handlers: bool) -> None:
         """Make an entry `due`, if it needs that. `has_handlers` says that any has run in it."""
-        is_final = has_handlers and self._store.level >= rules.FINAL_REPLIES
-        if self.every == 1 or (is_final and self.every):
+        is_final = has_handlers and self._store.level >= rules.HANDLER_OUTCOMES
+        if self.mode == ALL or (is_final and self.every):
             self.due = index
             if self._on_due is not None:
                 self._on_due(index)
@@ -125,11 +135,15 @@ class RunningDigest:
 
     def end(self, index: int) -> None:
         """Add the entry that was just applied to the sums, and remember its digests."""
-        has_handlers = self._store.outcome.has_handlers
+        store = self._store
+        if self.mode == OFF or (store.level < rules.HANDLER_OUTCOMES and pauses_digests(store)):
+            self._pass_over(index)
+            return
+        has_handlers = store.outcome.has_handlers
         if has_handlers or self.every == 1:
             self.require_confirmation(index, has_handlers)
         outcome, log = self._store.outcome.take()  # `log` is [command name, digest, ...]
-        if not self.every:
+        if not (log or store.databases.is_digesting):
             return
 
         # The digest of a sampled entry covers all its changes. Any other has only its outcome.
@@ -160,6 +174,25 @@ class RunningDigest:
             del self._known[order.popleft()]
         if log and self.has_peers:
             self._keep_details(index, log)
+
+    def _pass_over(self, index: int) -> None:
+        """Discard the digests of an entry, and begin or end the pause if the entry does."""
+        self._discard_entry()
+        if not self.every or self.is_paused == pauses_digests(self._store):
+            return
+        if self.is_paused:
+            total = digest_of_data(self._store)
+            self.replace(index, (AFTER_PAUSE + index, total) * 2)
+            self._keep_details(index, [PAUSED_HANDLERS, total])
+            self.require_confirmation(index, True)
+        else:
+            self.replace(index, ())
+        self.has_new_outcomes = self.needs_monitor = True  # the others need our new mode
+
+    def _discard_entry(self) -> None:
+        self._store.outcome.take()
+        if self._store.databases.is_digesting:
+            self._store.databases.end_digest()
 
     def _digest_touched(self, index: int) -> tuple[int, list[object]]:
         """Stop collecting. Return the entry's digest, and [name, digest, ...] of its commands."""
@@ -248,7 +281,7 @@ class RunningDigest:
         The result is (since, total) of `sampled`, followed in mode `all` by those of `all`. It is
         empty in mode `off`.
         """
-        if not self.every:
+        if self.mode == OFF:
             return ()
         return (*self.sampled, *(self.all or ()))
 
@@ -275,6 +308,8 @@ class RunningDigest:
 
         A sum that the snapshot lacks starts at `index` with a total of 0.
         """
+        if self.every:
+            self.mode = OFF if pauses_digests(self._store) else ALL if self.every == 1 else SAMPLED
         self.index = index
         self._since, self._total = saved[:2] if len(saved) >= 2 else (index, 0)
         self._all_since, self._all_total = saved[2:4] if len(saved) == 4 else (index, 0)
@@ -284,8 +319,7 @@ class RunningDigest:
         self._commands = 0
 
         # If the node stalled in the middle of an entry, discard the digests of that part.
-        self._store.outcome.take()
-        self._digest_touched(index)
-        if self.every:
+        self._discard_entry()
+        if self.mode != OFF:
             self._known[index] = (None, self._total, self._all_total)
             self._order.append(index)

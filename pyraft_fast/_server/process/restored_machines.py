@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
-from pyraft_fast._server.snapshots.machine_stores import is_machine_title
+from pyraft_fast._server.store_names import is_machine_title
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.codes import DATABASE, PLAIN
 from pyraft_fast._store.counters import COUNTERS, Item, State, advanced

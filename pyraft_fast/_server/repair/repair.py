@@ -43,7 +43,6 @@ from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.programs import has_command
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._store.agreement import LEVEL_MIN
-from pyraft_fast._store.full_checks import FULL_CHECK, handlers_in
 from pyraft_fast._store.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast.future import Future
 
@@ -261,7 +260,6 @@ class Repair:
         self._due_at = self._loop.time() + AGAIN_SECONDS
 
         culprit = self._culprit()
-        suspects = self._suspects() if culprit == FULL_CHECK else []
 
         # A majority's data are declared as of the last entry that it has agreed on. If we have
         # gone wrong since, the nodes that have confirmed a later result must not be overruled.
@@ -278,30 +276,25 @@ class Repair:
             sums=[*running_digest.saved_at(at)],
             is_majority=is_majority,
             culprit=culprit,
-            text=self._describe(is_majority, culprit, suspects),
-            suspects=suspects,
+            text=self._describe(is_majority, culprit),
             sides=self._sides(),
         )
         # A control entry does not queue behind clients' writes, which may wait for this repair.
         self._link.propose_control(declaration.words())
 
-    def _describe(self, is_majority: bool, culprit: str, suspects: list[str]) -> str:
+    def _describe(self, is_majority: bool, culprit: str) -> str:
         """Tell the operator what differed, and what `Repairs.record` is going to suspend."""
         differing = self._comparer.differing()
         cause = self._monitor.search.describe([*differing.values()])
-        command = "" if culprit == FULL_CHECK else culprit
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"
-            if self._repairs.is_suspect(command):
+            if self._repairs.is_suspect(culprit):
                 text += f"; {culprit!r} was suspended, because it has differed before"
         else:
             nid = self._host.nid
             text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
-            if command:
+            if culprit:
                 text += f"; {culprit!r} was suspended"
-
-        for name in filter(self._repairs.is_suspect, suspects):
-            text += f"; {name!r} was suspended, because data that it used have differed before"
         return text
 
     def _sides(self) -> list[Side]:
@@ -318,13 +311,6 @@ class Repair:
         start_times = self._versions.announcer.start_times()
         return [{nid: start_times.get(nid, 0) for nid in side} for side in (agreeing, differing)]
 
-    def _suspects(self) -> list[str]:
-        """The write handlers that had read, and so may have changed, the containers that differ."""
-        # A check's name lists them, as in "full check of key 'a' after pay, refund".
-        checks = [name for name in self._monitor.search.names if name.startswith(FULL_CHECK)]
-        names = {name for check in checks for name in handlers_in(check)}
-        return sorted(filter(self._is_offered, names))
-
     def _is_offered(self, name: str) -> bool:
         """Whether the program has a write of this name, in any of its handler tables."""
         return has_command(self._versions.offers, name)
@@ -333,14 +319,10 @@ class Repair:
         """Return the handler or script that differed first, or "" if there is none to suspend.
 
         Built-in commands are never suspended. Neither are the writes of machines, since one node
-        runs them and the others only store the results. The result is FULL_CHECK if the difference
-        showed only in the later check of a large container (`digests.check_scheduler`), which
-        several handlers may have changed.
+        runs them and the others only store the results.
         """
         found, versions = self._monitor.search.names, self._versions
         first = found[0] if found else ""
-        if first.startswith(FULL_CHECK):
-            return FULL_CHECK
         if self._is_offered(first):
             return "" if versions.machines.machine_of(first) else first
 

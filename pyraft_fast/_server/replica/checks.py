@@ -30,7 +30,7 @@ class CheckSubsystem(Subsystem):
 
     def __init__(self, context: Context, agreement: AgreementSubsystem, owner: CheckOwner) -> None:
         host, loop, settings, system = context.host, context.loop, context.settings, context.system
-        self._store, self._versions = host.store, agreement.versions
+        self._store = host.store
         self.monitor = DivergenceMonitor(
             host,
             loop,
@@ -72,8 +72,7 @@ class CheckSubsystem(Subsystem):
         self.monitor.members(members)
 
     def snapshot_loaded(self) -> None:
-        machine_of = self._versions.machines.machine_of
-        self.monitor.snapshot_loaded(not all(map(machine_of, self._store.agreement.commands)))
+        self.monitor.snapshot_loaded(bool(self._store.agreement.commands))
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.monitor.tick()

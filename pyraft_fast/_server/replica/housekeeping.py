@@ -3,8 +3,8 @@
 from functools import partial
 from typing import Final
 
+from pyraft_fast._legacy.server.check_scheduler import CheckScheduler
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.digests.check_scheduler import CheckScheduler
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.checks import CheckSubsystem
 from pyraft_fast._server.replica.cluster import ClusterSubsystem
@@ -47,11 +47,7 @@ class Housekeeping:
         self._schedule_checks()
 
     def _schedule_checks(self) -> None:
-        """Let the nodes compare large values in full from time to time, while all is well.
-
-        A handler's own digest covers only a few items of such a value. The full checks go through
-        the log, so that all nodes hash the same state.
-        """
+        """Have large values checked in full from time to time, while all is well."""
         is_current = self._state.is_whole() and self._availability.is_current
         is_serving = is_current and self._proposer.serving and not self._monitor.is_undecided
         is_leader = self._roles.current.role == "leader"

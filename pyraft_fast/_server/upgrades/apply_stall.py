@@ -12,7 +12,7 @@ acknowledged data. So the node stands still at entry 49:
 A handler's fingerprint also covers source that merely might affect it, such as every statement that
 changes a dict which it reads. An edit there may be harmless. So if nothing else differs and no node
 has the data, the new code gets a *probation*: it runs the log for as long as each entry has the
-outcome that was recorded when it first ran.
+outcome that was recorded when it first ran. There is no probation below level 13.
 
 Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.outcomes`), and
 step 2 if a repair replaces this node's data (`repair`).

@@ -7,7 +7,8 @@ the agreed version in only three cases:
     begin_probation   the edit may be harmless, and no other node has the data
     set_comparing     the node replays its log under `pyraft-fast dev`
 
-In the last two, it still stalls if an entry's outcome differs from that of the first run.
+In the last two, it still stalls if an entry's outcome differs from that of the first run. So they
+need level 13, below which the outcomes of handlers are not compared.
 """
 
 from collections.abc import Iterable, Mapping
@@ -48,6 +49,7 @@ from pyraft_fast._store.databases import COUNT
 from pyraft_fast._store.entries import do_count, do_full_check, do_repair, do_resume
 from pyraft_fast._store.full_checks import FULL_CHECK
 from pyraft_fast._store.repairs import REPAIR, RESUME
+from pyraft_fast._store.rules import HANDLER_OUTCOMES
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.ttl_pause import EXTEND, do_extend
 from pyraft_fast._store.watches import EXEC, UNWATCH, WATCH
@@ -131,10 +133,13 @@ class Chooser:
         """Whether a foreign handler may still do the same as the agreed version.
 
         That is so if its own code, and all that it refers to by name, is unchanged (`reach`). The
-        edit then lies in source that only the wider fingerprint `source` covers.
+        edit then lies in source that only the wider fingerprint `source` covers. Only outcomes can
+        show that it is harmless, so the answer is no at a level without them.
         """
         handler_version = self.foreign.get(key)
-        return handler_version is not None and self._find_similar(key, handler_version) is not None
+        if handler_version is None or self._host.store.level < HANDLER_OUTCOMES:
+            return False
+        return self._find_similar(key, handler_version) is not None
 
     def _find_similar(self, key: str, handler_version: HandlerVersion) -> Function | None:
         """Find a function that matches a version if the fingerprint `source` is ignored."""
@@ -241,7 +246,7 @@ class Chooser:
 
     def _is_compared(self, key: str) -> bool:
         """Whether an edited handler may run because its outcomes are checked against a record."""
-        has_outcomes = self._is_comparing and self._host.store.outcome.is_on
+        has_outcomes = self._is_comparing and self._host.store.level >= HANDLER_OUTCOMES
         return has_outcomes and not self._announcer.machines.machine_of(key)
 
     def is_computed(self, target: int, name: str) -> bool:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from pyraft_fast._output.progress import size_of
-from pyraft_fast._server.snapshots.machine_stores import is_machine_title
+from pyraft_fast._server.store_names import is_machine_title
 from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
 from pyraft_fast._storage.snapshot import Meta, read_items, verify_snapshot
 from pyraft_fast._store.agreement import MACHINES

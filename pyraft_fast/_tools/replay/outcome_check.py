@@ -8,8 +8,8 @@ digests of each entry's effect, which a node writes beside its log (`_server.dig
 import sys
 from collections.abc import Iterator
 
+from pyraft_fast._server.digests.old_levels import has_old_outcome
 from pyraft_fast._storage.outcomes import OutcomeRecord, RecordedOutcomes
-from pyraft_fast._store.rules import JOURNAL
 from pyraft_fast._store.store import Store
 
 
@@ -31,10 +31,9 @@ class ReplayCheck:
         self._read_index = 0  # of the last record that was read
         self.differing_index = 0  # of the first entry with another outcome
         self.differing: list[str] = []  # its commands; later entries may only inherit the fault
-        self.unchecked_count = 0  # of entries that have an outcome, but no record
+        self.unchecked_count = 0  # of entries whose outcome has no record to compare it with
         self.checked_count = 0  # of those that have both
-        # Below the journal's level, an outcome covers only part of a large container.
-        self.has_partial_outcomes = False
+        self.has_old_outcomes = False  # some of the unchecked entries have handlers below level 13
 
     def skip_to(self, index: int) -> None:
         """Do nothing, since `records` already begin after the snapshot."""
@@ -52,11 +51,12 @@ class ReplayCheck:
         # `take` returns the recorded pair, or None if the files do not tell. If the entry has an
         # outcome now but is known to have had none, it returns (0, 0), which is a difference.
         recorded = self._recorded.take(index, term, has_outcome=any(replayed))
-        if recorded is None:
+        is_old = has_old_outcome(self._store)
+        self.has_old_outcomes |= is_old
+        if recorded is None or is_old:
             self.unchecked_count += any(replayed)
             return
         self.checked_count += any(replayed)
-        self.has_partial_outcomes |= any(replayed) and self._store.level < JOURNAL
         if recorded != replayed and not self.differing_index:
             self.differing_index = index
             self.differing = sorted(set(self._outcome.log[::2]))  # it alternates names and digests

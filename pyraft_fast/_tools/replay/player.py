@@ -83,7 +83,7 @@ class ReplaySummary(TypedDict):
     differing: list[str]  # the commands of that entry
     unchecked_count: int  # how many entries have an outcome that was not recorded
     checked_count: int  # how many have one that was
-    has_partial_outcomes: bool  # some of those may match in spite of a difference
+    has_old_outcomes: bool  # handlers have run below level 13, and count as not recorded
 
 
 class _ReplayApplier(Applier):
@@ -310,7 +310,7 @@ class Player(Engine):
             "differing_index": check.differing_index,
             "unchecked_count": check.unchecked_count,
             "checked_count": check.checked_count,
-            "has_partial_outcomes": check.has_partial_outcomes,
+            "has_old_outcomes": check.has_old_outcomes,
             "repairs": repairs,
             "has_results": bool(applier.results.state_id()),  # empty until results are stored
             "goes_on": goes_on,

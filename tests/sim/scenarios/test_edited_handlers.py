@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast._output.development import SOURCES_VARIABLE
+from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.repairs import SUSPENDED
 from tests.sim.cluster import Cluster
 
@@ -107,10 +108,52 @@ def test_a_single_node_does_not_let_an_edited_argument_change_acknowledged_resul
         cluster.start(node)
         cluster.run_until(lambda: node.fatal and not node.is_up)
         assert "Start the program that wrote the entry" in str(node.fatal)
+        assert "not deterministic" not in node.fatal
         cluster.prepare = bank(deposit)
         cluster.start(node)
         cluster.wait_ready()
         assert cluster.client().call("deposit") == 2 * 97
+
+
+@pytest.mark.parametrize("remedy", ["earlier program", "accept"])
+@pytest.mark.parametrize("size", [1, 3])
+def test_an_edit_gets_no_probation_below_level_13(
+    monkeypatch: pytest.MonkeyPatch, size: int, remedy: str
+) -> None:
+    monkeypatch.setattr(negotiator, "LEVEL", 12)
+    with Cluster(size, prepare=bank(deposit)) as cluster:
+
+        def start_all(function: Callable[..., Any], **flags: Any) -> None:
+            cluster.prepare = bank(function)
+            for node in cluster.nodes:
+                cluster.start(node, **flags)
+
+        cluster.run(2)
+        cluster.client().call("deposit")
+        cluster.run(0.1)
+        cluster.kill(*cluster.nodes)
+        first = cluster.nodes[0]
+        first.may_fail = True
+        start_all(noted_deposit)
+        cluster.run(8)
+        assert not any(node.is_ready for node in cluster.nodes)
+        if size == 1:
+            assert "Start the program that wrote the entry" in first.fatal
+            assert "--accept-changes" in first.fatal
+
+        if remedy == "earlier program":
+            cluster.kill(*cluster.running())
+            start_all(deposit)
+            cluster.wait_ready()
+            for node in cluster.nodes:
+                cluster.stop(node)
+            start_all(noted_deposit)
+        elif size == 1:
+            start_all(noted_deposit, accept_changes=True)
+        else:
+            cluster.client(first).call("raft.accept")
+        cluster.wait_ready()
+        assert {int(cluster.client(node).call("get", "cents")) for node in cluster.nodes} == {97}
 
 
 def test_a_suspension_outlasts_the_rise_that_counts_sources() -> None:
@@ -142,3 +185,11 @@ def test_a_single_node_refuses_a_replay_with_another_setting(
         cluster.start(node)
         cluster.run_until(lambda: node.fatal or node.is_ready)
         assert "another outcome" in str(node.fatal)
+        assert "its code has not changed, so the handler is not deterministic" in node.fatal
+
+        monkeypatch.setenv("DEPOSIT", "100")
+        cluster.wait_ready(cluster.start(node))
+        cluster.stop(node)
+        monkeypatch.setenv("DEPOSIT", "120")
+        cluster.wait_ready(cluster.start(node))
+        assert cluster.client().call("deposit") == 220

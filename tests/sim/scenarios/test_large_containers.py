@@ -6,7 +6,7 @@ import re
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._server.digests import check_scheduler
+from pyraft_fast._legacy.server import check_scheduler
 from pyraft_fast._server.snapshots.replay_cost import ReplayCost
 from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store import full_checks
@@ -33,8 +33,6 @@ def put(node, words):
         "enum": State.PAID,
         "set": {"urgent"},
         "cycle": node.data["orders"],
-        "nid": node.nid,
-        "minority": node.nid == words[-1],
     }
     node.data["orders"][f"order:{words[1]}"]["state"] = values[words[2]]
 
@@ -70,15 +68,6 @@ def states(cluster, database=0):
     return {repr(store.data.get("orders", {}).get("order:250")) for store in stores}
 
 
-def wait_for_repair(cluster, count=1, seconds=5):
-    def is_repaired():
-        return all(node.info["repairs_uncleared"] == count for node in cluster.nodes)
-
-    cluster.simulation.diverging.struck = cluster.now  # the alarm is expected
-    cluster.run_until(is_repaired, seconds=seconds)
-    cluster.wait_ready()
-
-
 def restart_from_snapshot(cluster, node):
     cluster.client(node).call("get", "current")
     cluster.client(node).call("save")
@@ -87,35 +76,20 @@ def restart_from_snapshot(cluster, node):
 
 
 @pytest.mark.parametrize("database", [0, 3])
-def test_a_difference_is_repaired_and_named(cluster, database):
+def test_an_enum_is_replaced_in_any_database(cluster, database):
     client = cluster.client()
     client.call("select", database)
     client.call("fill")
-    client.call("put", 250, "nid")
-    wait_for_repair(cluster)
-    assert len(states(cluster, database)) == 1
-    info = cluster.leader().info
-    assert re.search("key 'orders'.* after put", info["last_repair"])
-    assert "suspended" not in info["last_repair"] and not info["commands_suspended"]
-
-
-def test_a_repeated_difference_stops_no_node_and_suspends_the_handler(cluster):
-    odd = cluster.follower()
-    cluster.client().call("put", 250, "minority", odd.nid)
-    wait_for_repair(cluster)
-    cluster.client().call("put", 250, "minority", odd.nid)
-    wait_for_repair(cluster, 2)
-    assert cluster.leader().info["commands_suspended"] == ["put"]
-    assert "'put' was suspended" in cluster.leader().info["last_repair"]
-    assert states(cluster) == {"{'state': False}"}
+    client.call("put", 250, "enum")
+    cluster.run_until(lambda: states(cluster, database) == {"{'state': 'paid'}"})
 
 
 @pytest.mark.long
 def test_followers_ask_for_the_check_that_the_leader_does_not_know_of(cluster):
-    cluster.client().call("put", 250, "nid")
+    cluster.client().call("put", 250, "enum")
     cluster.leader().host.store.tracker.stored.unchecked.clear()  # as after a restart
-    wait_for_repair(cluster, seconds=check_scheduler.OVERDUE_SECONDS + 5)
-    assert len(states(cluster)) == 1
+    seconds = check_scheduler.OVERDUE_SECONDS + 5
+    cluster.run_until(lambda: states(cluster) == {"{'state': 'paid'}"}, seconds=seconds)
 
 
 def test_a_new_leader_checks_what_the_old_one_has_left(cluster):
@@ -146,8 +120,6 @@ def test_an_enum_is_its_value_on_a_node_that_restarts_before_the_check(cluster):
     assert client.call("hincrby", "flat", "order:8", 1) == 4
     checks.cost = 0
     cluster.run_until(lambda: states(cluster) == {"{'state': 'paid'}"})
-    index = cluster.leader().info["index"]
-    cluster.run_until(lambda: restarted.info["digests_agreed_by_all"] >= index)
 
 
 @pytest.mark.long
@@ -182,7 +154,7 @@ def test_a_container_beyond_the_limit_is_named_in_the_log(cluster, monkeypatch):
     warnings = []
     monkeypatch.setattr(full_checks, "VALUES_MAX", 900)
     monkeypatch.setattr(full_checks.logger, "warning", lambda text, name: warnings.append(name))
-    cluster.client().call("put", 250, "nid")
+    cluster.client().call("put", 250, "enum")
     cluster.run_until(lambda: warnings == ["key 'orders'"] * 3)
 
 

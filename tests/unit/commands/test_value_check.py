@@ -270,7 +270,6 @@ def test_members_of_enums_are_stored_as_their_values(name: str) -> None:
     expected, large = repr(SHAPES[name]("red", 3)), node.data["large"]
     assert repr(node.data["whole"]) == repr(node.data["small"]["in"]) == expected
     assert repr(large["n7"]["in"]) == repr(reloaded(large)["n8"]["in"]) == expected
-    assert list(node.store.tracker.stored.unchecked) == ["large"]
     node.store.databases.full_checks.run(node.store, ["large"])
     assert repr(large["n8"]["in"]) == expected
 

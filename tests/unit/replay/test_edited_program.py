@@ -14,7 +14,7 @@ from pyraft_fast.errors import StorageError
 MOMENT = rewind.Moment(BEGINNING, 9, 0, 0)
 CLEAN = {"missing": [], "surely_edited": [], "changed": [], "repairs": [], "index": MOMENT.last}
 CLEAN |= {"differing": [], "differing_index": 0, "unchecked_count": 0, "checked_count": 5}
-CLEAN |= {"has_partial_outcomes": False}
+CLEAN |= {"has_old_outcomes": False}
 
 
 @pytest.fixture
@@ -36,14 +36,19 @@ def test_an_edited_handler_needs_consent(restore: Callable[..., None]) -> None:
     restore(accepts_changes=True, surely_edited=["sell"])
 
 
-@pytest.mark.parametrize("doubt", [{"unchecked_count": 1}, {"has_partial_outcomes": True}])
 def test_a_change_that_may_matter_needs_consent_if_outcomes_cannot_tell(
-    restore: Callable[..., None], doubt: dict[str, Any]
+    restore: Callable[..., None],
 ) -> None:
-    restore(accepts_changes=False, **doubt)
+    restore(accepts_changes=False, unchecked_count=1)
     restore(accepts_changes=False, changed=["sell"])
     with pytest.raises(StorageError, match=r"other code for 'sell'.*--accept-changes"):
-        restore(accepts_changes=False, changed=["sell"], **doubt)
+        restore(accepts_changes=False, changed=["sell"], unchecked_count=1)
+
+
+def test_a_replay_of_handlers_below_level_13_needs_consent(restore: Callable[..., None]) -> None:
+    with pytest.raises(StorageError, match=r"before level 13.*--accept-changes"):
+        restore(accepts_changes=False, unchecked_count=1, has_old_outcomes=True)
+    restore(accepts_changes=True, unchecked_count=1, has_old_outcomes=True)
 
 
 def test_a_replay_without_any_recorded_outcome_needs_consent(restore: Callable[..., None]) -> None:

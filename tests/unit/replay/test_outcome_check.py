@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 
 from pyraft_fast._storage.outcomes import OutcomeRecord
-from pyraft_fast._store.rules import JOURNAL
+from pyraft_fast._store.rules import HANDLER_OUTCOMES
 from pyraft_fast._tools.replay.outcome_check import ReplayCheck
 
 
@@ -29,10 +29,19 @@ def test_a_replay_is_compared_with_its_records(
     records: list[OutcomeRecord], replayed: list[int], differing_index: int, unchecked_count: int
 ) -> None:
     outcome = mock.Mock(machines=0, log=["pay", 1])
-    check = ReplayCheck(mock.Mock(outcome=outcome, level=JOURNAL - 1), iter(records))
+    check = ReplayCheck(mock.Mock(outcome=outcome, level=HANDLER_OUTCOMES), iter(records))
     for index, keys in enumerate(replayed, 1):
         outcome.keys = keys
         check.check(index, 2)
     assert (check.differing_index, check.unchecked_count) == (differing_index, unchecked_count)
     assert check.checked_count == sum(map(bool, replayed)) - unchecked_count
-    assert check.has_partial_outcomes == bool(check.checked_count)
+    assert not check.has_old_outcomes
+
+
+@pytest.mark.parametrize("has_handlers", [False, True])
+def test_only_the_outcomes_of_old_handlers_are_left_out(has_handlers: bool) -> None:
+    outcome = mock.Mock(machines=0, keys=8, log=["pay", 1], has_handlers=has_handlers)
+    store = mock.Mock(outcome=outcome, level=HANDLER_OUTCOMES - 1)
+    check = ReplayCheck(store, iter([record(0, 1, 7)]))
+    check.check(1, 2)
+    assert check.has_old_outcomes == check.unchecked_count == has_handlers != check.differing_index

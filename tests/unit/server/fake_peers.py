@@ -26,6 +26,11 @@ def receive(node: FakeNode, nid: str, note: DigestReport | DigestRequest | Diges
     node.in_loop(lambda: node.consensus().events.note(nid, encode(note)))
 
 
+def other_sum(node: FakeNode) -> tuple[int, int]:
+    """A running sum over the same entries as the node's own, with another total."""
+    return service(node).replica.checks.monitor.running_digest.sampled[0], 1
+
+
 def do_stamp(node: Any, words: Any) -> int:
     node.data["stamp"] = 1
     return 1

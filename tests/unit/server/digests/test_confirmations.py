@@ -14,7 +14,7 @@ from pyraft_fast._server.digests.comparer import DigestReport, decode
 from pyraft_fast._server.digests.running_digest import SAMPLE_EVERY, SAMPLED
 from pyraft_fast.errors import TryAgain, Uncertain
 from tests.unit.server.fake import Client, FakeNode, eventually, service
-from tests.unit.server.fake_peers import apply, join_others, receive, started
+from tests.unit.server.fake_peers import apply, join_others, other_sum, receive, started
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def test_all_output_waits_until_a_majority_has_the_handlers_outcome(node: FakeNo
         assert sent_to(node, "2")[0].until
 
         receive(node, "2", report(node, excluded=["1"]))
-        receive(node, "3", report(node, sampled=(0, 1)))
+        receive(node, "3", report(node, sampled=other_sum(node)))
         assert all(is_silent(node, one) for one in (writer, reader, subscriber))
         assert not call.done()
 
@@ -191,7 +191,7 @@ def test_a_node_that_has_testified_confirms_nothing(node: FakeNode) -> None:
     with node.client() as client:
         client.send("stamp")
         await_held(node, 1)
-        receive(node, "3", report(node, sampled=(0, 1)))
+        receive(node, "3", report(node, sampled=other_sum(node)))
         node.in_loop(service(node).replica.checks.monitor.confirmations.testify)
         receive(node, "2", report(node, until=1))
         assert is_silent(node, client)

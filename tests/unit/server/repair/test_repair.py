@@ -16,7 +16,7 @@ from pyraft_fast._store.repairs import REPAIR, Declaration
 from pyraft_fast._store.script_cache import sha_of
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from tests.unit.server.fake import FakeNode, eventually, service
-from tests.unit.server.fake_peers import apply, join_others, receive, started
+from tests.unit.server.fake_peers import apply, join_others, other_sum, receive, started
 
 OURS = "return redis.call('set', 'ours', 1)"
 THEIRS = "return redis.call('set', 'theirs', 1)"
@@ -50,12 +50,12 @@ def suspend(node: FakeNode, name: str) -> None:
 def all_differ(node: FakeNode, *odd: str, stuck: str = "23") -> None:
     """Nodes 2 and 3 have other results for these commands of the last entry, and are stuck."""
     running_digest = service(node).replica.checks.monitor.running_digest
-    index, every = running_digest.index, running_digest.all and (0, 1)
+    index, every = running_digest.index, running_digest.all and other_sum(node)
     same = [
         one for name, one in zip(*running_digest.details(index), strict=True) if name not in odd
     ]
     for nid in "23":
-        receive(node, nid, DigestReport(running_digest.mode, index, (0, 1), every, []))
+        receive(node, nid, DigestReport(running_digest.mode, index, other_sum(node), every, []))
         receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
     for nid in stuck:
         note = Stuck().encode(ties.Testimony(index, index, 0, [], [(index, int(nid))], {}))
@@ -114,7 +114,7 @@ def test_a_majoritys_declaration_overrules_no_node_that_differs_only_later(tmp_p
         running_digest = service(node).replica.checks.monitor.running_digest
         at, sums = running_digest.index, [*running_digest.saved()]
         apply(node, ["stamp"])
-        receive(node, "2", DigestReport("sampled", running_digest.index, (0, 1), None, []))
+        receive(node, "2", DigestReport("sampled", running_digest.index, other_sum(node), None, []))
         declare(node, 1, at=at, sums=sums)
         assert info(node)["repairs_uncleared"] and not service(node).replica.agreement.stall
 
@@ -131,8 +131,8 @@ def test_the_setting_makes_a_node_stop_instead(tmp_path: Path) -> None:
 def test_a_second_or_late_declaration_has_no_effect(tmp_path: Path) -> None:
     with started(tmp_path) as node:
         declare(node, 1, text="first")
-        declare(node, 1, text="second", sums=[0, 1])
-        declare(node, 2, text="late", sums=[0, 1], deadline_ms=1)
+        declare(node, 1, text="second", sums=[*other_sum(node)])
+        declare(node, 2, text="late", sums=[*other_sum(node)], deadline_ms=1)
         assert (info(node)["repairs_uncleared"], info(node)["last_repair"]) == (1, "first")
         assert not service(node).replica.agreement.stall
 
@@ -195,7 +195,7 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
         join_others(node)
         apply(node, ["stamp"])
         node.in_loop(service(node).replica.checks.monitor.tick)
-        declare(node, 1, sums=[0, 1])
+        declare(node, 1, sums=[*other_sum(node)])
         assert client.ended()
         eventually(kept.exists)
         assert {"key", "stamp"} <= {item.key for item in read_items(str(kept))}
@@ -211,7 +211,7 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
                 setattr(replica.log.applier, "index", replica.checks.monitor.running_digest.index),
             )
         )
-        declare(node, 2, sums=[0, 1])
+        declare(node, 2, sums=[*other_sum(node)])
         eventually(lambda: node.failures)
         assert "differ from the majority's again: why" in node.failures[0][0]
 
@@ -238,7 +238,7 @@ def one_differs(node: FakeNode, odd: str) -> None:
     )
     index = running_digest.index
     same = [one for name, one in zip(*running_digest.details(index), strict=True) if name != odd]
-    receive(node, "3", DigestReport(running_digest.mode, index, (0, 1), None, []))
+    receive(node, "3", DigestReport(running_digest.mode, index, other_sum(node), None, []))
     receive(node, "3", DigestReply(index, index, [(index, 1)], [*same, 1]))
     receive(node, "2", node.in_loop(service(node).replica.checks.monitor.comparer.report))
     eventually(lambda: info(node)["repairs_uncleared"] > count)

@@ -1,9 +1,9 @@
-"""Decides when large containers are digested in full.
+"""Decides when large containers are checked in full, while a cluster runs at level 11.
 
-Suppose a handler changes one item of a dict that has 100,000. Digesting the whole dict on each call
-would be too slow, so the handler's digest sees only a few items, and the key is added to its
-database's `unchecked` keys. This module proposes a FULL_CHECK entry with the oldest such keys. All
-nodes then digest them at the same index of the log (`_store.full_checks`).
+Suppose a handler changes one item of a dict that has 100,000. Checking the whole dict on each call
+would be too slow, so the key is added to its database's `unchecked` keys. This module proposes a
+FULL_CHECK entry with the oldest such keys. All nodes then copy their shared parts and replace their
+enums at the same index of the log (`_store.full_checks`). A replay does not need this module.
 
 `unchecked` maps each key, oldest first, to the set of the handlers that have read it since its last
 check. Any of them may have changed the container in place.
