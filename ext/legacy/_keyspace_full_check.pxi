@@ -1,8 +1,8 @@
 # Digests and validates all of a large value. Included by _keyspace.pyx.
 #
 # The checks after a handler see only a few entries of a large container. A later log entry makes
-# every node look at the rest; `_store.full_checks` applies it. The nodes also compare all their data
-# in this way when their digests resume (`_server.digests.old_levels`).
+# every node look at the rest; `_store.full_checks` applies it. The nodes also compare all their
+# data in this way when their digests resume (`_server.digests.old_levels`).
 #
 # Unlike a command's digest, this one covers data of any age, which one node may have from the log
 # and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a

@@ -24,6 +24,7 @@ The modules at this level are shared by all folders:
     host            the node, as the server sees it
     consensus       the consensus process, as the server sees it
     state           whether the replica runs, and whether its data can be trusted
+    store_names     tells the stores of machines from the node's own
     serving_loop    tells our callbacks on the event loop from the program's
     deferred_call   merges many requests for an action into one run
     callbacks       the thread for the user's `on_leader` and similar methods

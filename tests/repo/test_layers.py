@@ -108,6 +108,7 @@ LAYERS |= {name: below | {"_store"} for name, below in LAYERS.items() if "_comma
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
     "_server": (
+        "store_names "
         "host callbacks serving_loop deferred_call bounds consensus state link upgrades groups "
         "dispatch machine_writes.routing writes digests reads memory "
         "machine_writes.apply apply snapshots cluster repair time_limits machine_writes replica "

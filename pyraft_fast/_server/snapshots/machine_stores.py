@@ -1,4 +1,4 @@
-"""Tells the stores of machines from the node's own, by their names."""
+"""Finds the machines that have data."""
 
 from pyraft_fast._server.store_names import is_machine_title
 from pyraft_fast._store.kinds import TASK_LOCK, split_store_name
