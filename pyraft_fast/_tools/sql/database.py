@@ -248,6 +248,8 @@ def _spelling(cell: str, column: DuckDBPyType) -> tuple[str, Kind]:
     if column.id == "decimal":  # only a wide one keeps its places, and the zero before its point
         scale = dict(column.children)["scale"]
         return f"to_json({cell}::DECIMAL(38, {scale}))", Kind.NUMBER
+    if column.id.endswith("with time zone"):  # RFC 3339 needs the minutes, and so does `repair`
+        return rf"regexp_replace({cell}::VARCHAR, '[-+]\d\d$', '\0:00')", Kind.TEXT
     if NUMBERS.fullmatch(column.id):
         return cell, Kind.NUMBER
     if column.id in AS_JSON or str(column) == "JSON":

@@ -104,7 +104,7 @@ Wide = NamedTuple("Wide", [(name, int) for name in "zyxwvutsrqpo"])  # type: ign
 type Nested = int | list[Nested]
 
 
-AT_NOON = "2026-07-01 12:00:00+00"
+AT_NOON = "2026-07-01 12:00:00+00:00"
 TIMESTAMPTZ = "TIMESTAMP WITH TIME ZONE"
 LONG = Decimal("0." + "3" * 40)
 
@@ -135,7 +135,7 @@ LONG = Decimal("0." + "3" * 40)
         (datetime, NOON.astimezone(ZoneInfo("Asia/Tokyo")), TIMESTAMPTZ, AT_NOON),
         (date, date(2026, 7, 1), "DATE", "2026-07-01"),
         (time, time(9, 30), "TIME", "09:30:00"),
-        (time, time(9, tzinfo=UTC), "TIME WITH TIME ZONE", "09:00:00+00"),
+        (time, time(9, tzinfo=UTC), "TIME WITH TIME ZONE", "09:00:00+00:00"),
         (timedelta, timedelta(days=1, seconds=0.5), "INTERVAL", "1 day 00:00:00.5"),
         (timedelta, timedelta(hours=-1), "INTERVAL", "-01:00:00"),
         (UUID, UUID(int=1), "UUID", str(UUID(int=1))),
@@ -152,7 +152,7 @@ LONG = Decimal("0." + "3" * 40)
         (list[int | float], [2**53 + 1, 0.5], "DECIMAL(19,1)[]", [2**53 + 1, Decimal("0.5")]),
         (list[Decimal | None], [None, Decimal("1.5")], "DECIMAL(2,1)[]", [None, Decimal("1.5")]),
         (list[date], [], "DATE[]", []),
-        (set[datetime], {NOON}, f"{TIMESTAMPTZ}[]", [AT_NOON]),
+        (set[datetime], {NOON}, f"{TIMESTAMPTZ}[]", [AT_NOON.removesuffix(":00")]),
         (deque[int], deque([1], maxlen=3), "BIGINT[]", [1]),
         (Counter[str], Counter("aa"), "MAP(VARCHAR, BIGINT)", {"a": 2}),
         (dict[date, bool], {NOON.date(): True}, "MAP(DATE, BOOLEAN)", {"2026-07-01": True}),
@@ -255,6 +255,11 @@ def test_the_product_of_two_decimals_may_have_38_digits(digits: int) -> None:
     largest = 10**digits - 1
     bench = holding(dict[int, Decimal], {0: Decimal(largest)})
     assert ask(bench, "SELECT value * value FROM t") == [(largest**2,)]
+
+
+def test_a_machine_takes_a_time_as_it_is_shown() -> None:
+    ((shown,),) = ask(holding(dict[int, datetime], {0: NOON}), "SELECT value FROM t")
+    assert msgspec.convert(shown, datetime) == NOON
 
 
 def test_a_decimal_nan_of_an_earlier_release_sorts_last() -> None:
@@ -563,7 +568,7 @@ def test_times_are_in_utc_until_a_zone_is_set(path: str) -> None:
     query = "SELECT TIMESTAMPTZ '2026-07-01T12:00:00Z' AS a;"
     script = f"{query} SET TimeZone = 'Asia/Tokyo'; {query} -- done"
     shown = printed(path, script, "--csv").splitlines()
-    assert shown == ['"a"', f'"{AT_NOON}"', '"a"', '"2026-07-01 21:00:00+09"']
+    assert shown == ['"a"', f'"{AT_NOON}"', '"a"', '"2026-07-01 21:00:00+09:00"']
 
 
 def test_a_pivot_and_a_plan_are_printed(path: str) -> None:
