@@ -271,7 +271,10 @@ class Simulation:
                 self.progress.begin()
             if shape.kinds:
                 self._leave_behind()
-            if "old level" in shape.features:
+            # An old cluster with handlers compares no digests until its level has risen.
+            needs_digests = {"old counters", "nodes differ"} <= shape.features
+            is_upgraded = "old level" in shape.features or needs_digests
+            if is_upgraded:
                 self.operator.upgrade_later()
             self.nemesis.begin()
             self.histories.begin()
@@ -279,7 +282,7 @@ class Simulation:
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
-            if "old level" in shape.features:
+            if is_upgraded:
                 is_done = world.run(world.now + HEAL_SECONDS, self.operator.has_upgraded)
                 require(is_done, "the level rises, and the logs are renamed, once all are back")
             self.neighbours.end()
