@@ -55,9 +55,10 @@ CURE: Final = (
 
 
 HANDLER_CURE: Final = (
-    "A write handler must use node.now() and node.random instead of the clock and random numbers. "
-    "If it reads a setting, a file or the time zone, undo the change to that, start the node and "
-    "stop it cleanly (Ctrl-C or SIGTERM), so that its commands need not run again"
+    "It may use the clock or random numbers in place of node.now() and node.random. Or it reads "
+    "something that has changed, such as a setting, a file or the time zone. Undo that change, "
+    "start the node and stop it cleanly (Ctrl-C or SIGTERM), so that its commands need not run "
+    "again"
 )
 
 
