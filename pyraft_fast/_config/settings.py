@@ -842,7 +842,7 @@ class Settings:
     )
     cluster_secret: str | None = None  # instead of cluster_secret_file
     restrictions: Sequence[Directive] = ()  # a file's lines about users and renamed commands
-    is_unix_only: bool = False  # a file says `port 0`, and has a Unix socket in place of TLS
+    is_unix_only: bool = False  # `port 0` with a Unix socket and no TLS: no TCP port is opened
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
     services: Sequence[Any] = ()  # objects that every node starts and stops; see `Service`
@@ -1018,6 +1018,11 @@ class Settings:
         return parse_address(self.addr).port
 
     @property
+    def place(self) -> str:
+        """Where clients find the node: its address, or its Unix socket if it opens no port."""
+        return self.unix_socket if self.unix_socket and self.is_unix_only else self.addr
+
+    @property
     def bind_host(self) -> str:
         """The address that all ports listen on. The ports for clients may have more."""
         return main_host(self.binds, parse_address(self.addr).host)
@@ -1045,7 +1050,7 @@ class Settings:
         names = [name for name, setting in SETTINGS.items() if not setting.secret]
         # It needs these two secrets, because it makes the connections to the other nodes.
         names += ["cluster_secret", "tls_key_file_pass", "load", "redis_refusal", "segment_bytes"]
-        return {name: getattr(self, name) for name in names}
+        return {name: getattr(self, name) for name in (*names, "is_unix_only")}
 
     @classmethod
     def from_serving(cls, given: Mapping[str, Any]) -> Settings:

@@ -85,14 +85,15 @@ class ConsensusProcess:
             self._lock(given),
         )
         self._node = node
-        self._spawn(self._serve(node))
+        self._spawn(self._serve(node, given))
         return node
 
     def _lock(self, settings: Settings) -> HeldLock | None:
         return HeldLock(settings.folder, settings.nid, self._ends.lock_fd)
 
-    async def _serve(self, node: ConsensusNode) -> None:
-        await node.server.start(self._ends.listener)
+    async def _serve(self, node: ConsensusNode, settings: Settings) -> None:
+        if not settings.is_unix_only:
+            await node.server.start(self._ends.listener)
         node.begin()
 
     def _shut_down(self) -> None:

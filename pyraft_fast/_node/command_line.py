@@ -25,6 +25,7 @@ from pyraft_fast._config.passwords import is_pipe
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._config.templates import QUOTED, check_literal
 from pyraft_fast._node import arguments
+from pyraft_fast._node.forgotten_variable import refuse_ignored_variable
 from pyraft_fast._node.log_format import configure_logging
 from pyraft_fast._output.development import is_under_dev, with_dev_flags
 from pyraft_fast._output.loggers import get_logger
@@ -32,6 +33,7 @@ from pyraft_fast._version import VERSION
 from pyraft_fast.errors import ConfigError, RaftException
 lazy from pyraft_fast._node.never_started import expect_start
 lazy from pyraft_fast._server.groups.interface import is_launched, launch_groups
+lazy from pyraft_fast._server.process.origin import refuse_other_backup
 
 LOGGER = "pyraft_fast.raft"  # the public name, which appears in log lines
 # The sections of --help, and how the flags in each begin. The last one takes all other flags.
@@ -98,8 +100,8 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         const="load",
         type=_checked(str),
         metavar="FILE",
-        help="start a new cluster from this backup. The file must be uncompressed, and nodes that "
-        "already have files ignore it",
+        help="start a new cluster from this backup. The file must be uncompressed. A node that has "
+        "data refuses any other backup than the one that it began with",
     )
     add(
         "-loglevel",
@@ -163,8 +165,12 @@ def parse_default_args(
     parsed = parser.parse_args(with_dev_flags(argv))
     args = arguments.from_flags(parsed)
     try:
+        if argv is None and not args.raft_given:
+            refuse_ignored_variable()
         checked, variables, warnings = _read_sources(args)
         _check_programs_folder(parsed, checked)
+        if args.load:
+            refuse_other_backup(args.load, checked)
         is_guessed = isinstance(args.addr, GuessedAddress) and not checked.bind
         _keep_final_values(args, checked)
         arguments.publish(args, parser, parsed)
@@ -303,9 +309,12 @@ def _complete(
         args.addr = read_address(getattr(args, "raft_default_address", None) or LOCAL_ADDRESS)
     if args.addr is None:
         raise ConfigError(f"give the node an address, as in -a {LOCAL_ADDRESS}")
-    if (port := variables.values.get("port")) is not None:
+    port = variables.values.get("port")
+    if port == 0 and args.unix_socket and not args.tls_port:
+        args.is_unix_only, args.bind = True, directives.LOOPBACK
+    elif port is not None:
         if not (port := port or args.tls_port):  # as in Redis, port 0 leaves only TLS
-            raise ConfigError("PYRAFT_FAST_PORT=0 needs a TLS port, since a node listens on TCP")
+            raise ConfigError("PYRAFT_FAST_PORT=0 needs a TLS port or a Unix socket")
         host = "" if isinstance(args.addr, GuessedAddress) else args.addr.rpartition(":")[0]
         args.addr = read_address(f"{host}:{port}")
     args.restrictions = environment.with_restrictions(args.restrictions, variables)

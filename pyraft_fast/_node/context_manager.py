@@ -68,8 +68,10 @@ class NodeContextManager(Lifecycle):
 
         self._with_block.signals.enter_context(on_signals(end, STOP_SIGNALS))
         try:
-            with after_own_handlers(self.shutdown):
+            with after_own_handlers(self.shutdown) as is_told_to_stop:
                 self.start()
+                if is_told_to_stop:
+                    self.shutdown()
                 self.wait_ready()
         except BaseException:
             self.__exit__()
@@ -115,8 +117,9 @@ class NodeContextManager(Lifecycle):
         loop = asyncio.get_running_loop()
         is_over = asyncio.Event()
         starting.add_done_callback(lambda _: soon(loop, is_over.set))
-        with after_own_handlers(lambda: soon(loop, is_over.set)):
-            await is_over.wait()
+        with after_own_handlers(lambda: soon(loop, is_over.set)) as is_told_to_stop:
+            if not is_told_to_stop:
+                await is_over.wait()
 
         # If the start is not done, a signal has ended the wait, and we raise StartError. A lifespan
         # returns normally instead: its web server has handled the signal and is about to shut down,

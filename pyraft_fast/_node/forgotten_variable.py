@@ -1,21 +1,22 @@
-"""Advises a web application that has left `variable="NODE"` out of `make_default_node`.
+"""Stops an application that has left `variable="NODE"` out of `make_default_node`.
 
 Its node then reads the web server's command line. Under `uvicorn app:app` that fails with an error
-about `app:app`, which seems to come from uvicorn. Under `uvicorn.run("app:app")` there may be no
-arguments at all, and the node would take the default address and folder in silence.
+about `app:app`, which seems to come from uvicorn. We recognize a server by its frames on the stack.
+That is a guess, so it only adds a message.
 
-We recognize a server by its frames on the stack. That is a guess, so it only adds a message.
+Under `uvicorn.run("app:app")` there may be no arguments at all. The node would then take the
+default address and folder, and have no password.
 """
 
 import contextlib
 import os
-import sys
 import traceback
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.process.exits import print_error
+from pyraft_fast.errors import ConfigError
 
 # The modules that import an application, and the programs that they belong to.
 IMPORTERS: Final = {
@@ -47,12 +48,14 @@ def advice_on_variable(argv: Sequence[str] | None) -> Iterator[None]:
             print_error(f"pyraft-fast: the node has read the command line of {importer}; {FIX}")
         raise
 
+
+def refuse_ignored_variable() -> None:
+    """Raise ConfigError if NODE has flags. Call this if the command line has none for the node."""
     # npm sets NODE too, but to a path. `dev` sets it for every program.
-    is_ignored = os.environ.get("NODE", "").lstrip().startswith("-") and not is_under_dev()
-    if is_ignored and argv is None and not sys.argv[1:]:
-        print_error(
-            "pyraft-fast: the node ignores the flags in NODE; to use them, write "
-            'make_default_node(variable="NODE", ...)'
+    if os.environ.get("NODE", "").lstrip().startswith("-") and not is_under_dev():
+        raise ConfigError(
+            "the node would ignore the flags in NODE; to use them, write "
+            'make_default_node(variable="NODE", ...), or else unset NODE'
         )
 
 

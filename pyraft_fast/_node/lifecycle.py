@@ -44,6 +44,7 @@ from pyraft_fast._server.process.exits import (
     print_error,
 )
 from pyraft_fast._server.process.first_data import keep_first_data
+from pyraft_fast._server.process.origin import record_origin
 from pyraft_fast._server.process.refusals import handler_refusals
 from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
@@ -344,6 +345,7 @@ class Lifecycle(DataView):
                 self.settings.load = import_snapshot(self._loaded, self.settings)
                 self._is_load_postponed = False
             keep_first_data(self, self._loaded)
+            record_origin(self._loaded, self.settings)
         except StorageError as error:
             raise StartError(str(error)) from None
         finally:

@@ -12,6 +12,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.load                                    the backup that a new cluster starts from
     raft_<nid>.restore                                 which backup `restore` put there; once there
                                                        is a log, both files are its `barrier`
+    raft_<nid>.origin                                  the backup of `-l` at the node's first start
     raft_<nid>_....history                             a file for restores; see `history`
     raft_<nid>....kept                                 a file that was in the way, and is not used
     raft_<nid>.lock                                    locked while the node runs
@@ -77,6 +78,7 @@ class NodeFile(Enum):
     MANIFEST = "manifest"
     MODULES = "modules"
     MOVED = "moved"
+    ORIGIN = "origin"
     PROGRAM = "program"
     PROMISE = "promise"
     RECOVER = "recover"

@@ -12,6 +12,7 @@ rejected with its position.
 import ast
 import os
 import re
+import shlex
 from collections.abc import Iterator
 from typing import Any, NamedTuple, TextIO
 
@@ -100,15 +101,45 @@ def is_pyraft_file(path: str) -> bool:
     return top.startswith((b"*5\r\n:", b"{'", b'{"')) and b"\0" not in top
 
 
-def set_aside(folder: str, nid: str) -> bool:
-    """Move a node's files of pyraft, whose names are like ours, into KEPT. Raises OSError."""
+def files_of(folder: str, nid: str) -> list[str]:
+    """The names of a node's snapshots and logs of pyraft. Raises OSError."""
     own = re.compile(rf"(raft_{re.escape(nid)}_|{re.escape(names.prefix(nid))})[\d_]+\.(log|dat)")
     listed = filter(own.fullmatch, os.listdir(folder) if os.path.isdir(folder) else ())
-    found = [name for name in listed if is_pyraft_file(os.path.join(folder, name))]
+    return [name for name in listed if is_pyraft_file(os.path.join(folder, name))]
+
+
+def set_aside(folder: str, nid: str) -> bool:
+    """Move a node's files of pyraft, whose names are like ours, into KEPT. Raises OSError."""
+    found = files_of(folder, nid)
     for name in found:
         os.makedirs(os.path.join(folder, KEPT), exist_ok=True)
         os.rename(os.path.join(folder, name), os.path.join(folder, KEPT, name))
     return bool(found)
+
+
+def current_path(path: str) -> str:
+    """Where a file is, if `set_aside` may have moved it."""
+    moved = os.path.join(os.path.dirname(path), KEPT, os.path.basename(path))
+    return moved if os.path.exists(moved) and not os.path.exists(path) else path
+
+
+def pyraft_refusal(folder: str, nid: str) -> str:
+    """Why a new node without a backup must not found a cluster, or "". Raises StorageError."""
+    with failing("read pyraft's files in", folder):
+        found = {
+            name: place
+            for place in (os.path.join(folder, KEPT), folder)
+            for name in files_of(place, nid)
+            if name.endswith(names.SNAPSHOT)
+        }
+    if not found:
+        return ""
+    newest = max(found, key=lambda name: [*map(int, re.findall(r"\d+", name))])  # by time and index
+    path = os.path.join(found[newest], newest)
+    return (
+        f"{path} has data of pyraft, and the node would start without them. To load them, add "
+        f"`-l {shlex.quote(path)}` (in code: node.load). To start empty, use another --dir"
+    )
 
 
 def writes_after(path: str, meta: dict[str, Any]) -> Iterator[tuple[int, float, int, list[Any]]]:

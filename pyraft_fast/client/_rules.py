@@ -318,7 +318,7 @@ class ClusterState:
             group_of_node = self.map.learn(replies[MEMBERS_REPLY])
             is_right_group = self.number is not None and group_of_node == self.number
         else:
-            self._learn_members(replies[MEMBERS_REPLY], received)
+            self._learn_members(member, replies[MEMBERS_REPLY], received)
 
         # If this address leads to another cluster one day, `_binding` asks what became of the node.
         if member in self.given and (node := self.identity_in(replies)):
@@ -380,8 +380,12 @@ class ClusterState:
                 continue  # the user lacks that permission, and gets plain errors
             raise failure_of(reply, self.failures)
 
-    def _learn_members(self, reply: Any, now: float) -> None:
+    def _learn_members(self, asked: Address, reply: Any, now: float) -> None:
         found = _members_in(reply)
+
+        # A single node with a Unix socket may open no port. Another server may have its address.
+        if asked.is_unix and len(found) == 1:
+            found = []
 
         # If we use TLS and no announced port is among the given ones, we take them for ports
         # without TLS, to which we could not connect.

@@ -3,6 +3,7 @@
 import argparse
 import copy
 import json
+import re
 import socket
 import threading
 from collections.abc import Iterator
@@ -15,9 +16,10 @@ from pyraft_fast import RaftNode
 from pyraft_fast._node.arguments import from_flags
 from pyraft_fast._node.command_line import add_default_flags
 from pyraft_fast._server import callbacks
+from pyraft_fast._server.process.check import report
 from pyraft_fast._store.agreement import Agreement
 from pyraft_fast._store.value_check import writing
-from pyraft_fast.errors import RaftException, StartError
+from pyraft_fast.errors import ConfigError, RaftException, StartError
 from tests.e2e.cluster import WAIT_SECONDS, eventually, free_port
 
 pytestmark = pytest.mark.smoke
@@ -220,13 +222,30 @@ def test_a_gap_in_pyrafts_log_is_named_and_the_advice_helps(tmp_path: Path) -> N
         assert node.data == {"jobs": ["a"]}
 
 
-def test_without_the_flag_a_node_starts_empty_as_pyraft_does(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
+def test_a_node_founds_no_empty_cluster_beside_pyrafts_snapshot_and_the_advice_helps(
+    tmp_path: Path,
 ) -> None:
+    pyrafts_folder(tmp_path, entry(31, "rpush", "jobs", "b"))
+    (tmp_path / "raft_1_1699999999_9.dat").write_text(repr({"ttl": {}, "_META_": META}))
+    with pytest.raises(ConfigError, match="has data of pyraft"):
+        report(make(tmp_path).settings, [], None, None)
+    for _ in range(2):  # a supervisor starts it again
+        with pytest.raises(StartError, match="has data of pyraft") as refusal, make(tmp_path):
+            pass
+    (path,) = re.findall("`-l (.*?)`", str(refusal.value))
+    node = make(tmp_path)
+    node.load(path)
+    with node:
+        assert node.data == {"jobs": ["a", "b"]}
+    assert report(make(tmp_path).settings, [], None, None)[-1].startswith("ok")
+
+
+def test_a_node_with_pyrafts_snapshot_may_join_a_cluster(tmp_path: Path) -> None:
     pyrafts_folder(tmp_path, entry(31, "del", "jobs"))
-    with make(tmp_path) as node:
-        assert not node.data
-    assert "moved pyraft's files" in caplog.text
+    with make(tmp_path / "other", "2") as other:
+        other.request("set", "seat", "ann")
+        with make(tmp_path, ensemble={"2": other.addr}) as node:
+            assert node.request("get", "seat") == "ann"
 
 
 def test_a_star_import_of_common_brings_the_modules_that_pyrafts_did() -> None:

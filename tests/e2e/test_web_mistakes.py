@@ -1,7 +1,8 @@
 """A web application that does not start or configure its node is told how to, and that works."""
 
+import argparse
+import contextlib
 import signal
-import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -9,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import Node, raft
+from pyraft_fast._node import command_line
 from pyraft_fast.errors import TryAgain
 from tests.e2e.cluster import WAIT_SECONDS, free_port
-from tests.e2e.web_servers import ENVIRONMENT, WebServer
+from tests.e2e.web_servers import WebServer
 
 APP = """
 import contextlib
@@ -118,13 +120,31 @@ def test_a_typo_in_a_programs_own_flags_gets_no_advice_on_the_variable(
     assert "variable" not in said
 
 
-@pytest.mark.parametrize(("value", "is_warned"), [("-i 1", True), ("/usr/bin/node", False)])
-def test_flags_in_the_variable_are_not_ignored_in_silence(
-    tmp_path: Path, value: str, is_warned: bool
+@pytest.mark.parametrize(
+    ("value", "flags", "is_refused"),
+    [
+        ("-i 1", "", True),
+        ("-i 1", "--verbose", True),
+        ("-i 1", "-i 1", False),  # as in `python shop.py $NODE`
+        ("/usr/bin/node", "", False),
+    ],
+)
+def test_a_node_that_would_ignore_the_flags_in_the_variable_is_refused(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    value: str,
+    flags: str,
+    is_refused: bool,
 ) -> None:
-    code = "from pyraft_fast import raft; raft.make_default_node()"
-    environment = {**ENVIRONMENT, "NODE": value}
-    done = subprocess.run(
-        [sys.executable, "-c", code], cwd=tmp_path, env=environment, capture_output=True, check=True
-    )
-    assert (b"ignores the flags in NODE" in done.stderr) == is_warned
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("NODE", value)
+    monkeypatch.setattr(sys, "argv", ["shop.py", *flags.split()])
+    monkeypatch.setattr(command_line, "expect_start", lambda: None)
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--verbose", action="store_true")
+    with pytest.raises(SystemExit, match="2") if is_refused else contextlib.nullcontext():
+        raft.make_default_node(parser)
+    assert ('make_default_node(variable="NODE"' in capsys.readouterr().err) == is_refused
+    if is_refused:
+        assert raft.make_default_node(variable="NODE").nid == "1"

@@ -220,6 +220,24 @@ def test_a_server_that_waits_for_members_names_them_and_can_be_stopped(
     assert not has_crashed(output()), output()
 
 
+@pytest.mark.parametrize("flag", ["", pytest.param("--dedicated", marks=pytest.mark.long)])
+def test_a_stop_during_the_workers_imports_ends_the_server(serve: Serve, flag: str) -> None:
+    server = serve("counter.py", "-m uvicorn app:app --port PORT --workers 2")
+    # Each worker goes on only when the master has passed the signal on.
+    (server.folder / "app.py").write_text(
+        "import os, signal, time\n"
+        "open(f'importing-{os.getpid()}', 'w').close()\n"
+        "while not signal.getsignal(signal.SIGTERM).__self__.should_exit:\n"
+        f"    time.sleep(0.01)\n{LIFESPAN}"
+    )
+    server.start(f"-e 2/127.0.0.1:{free_port()} {flag}")
+    output = server.output.read_text
+    eventually(lambda: len([*server.folder.glob("importing-*")]) == 2, what=output)
+    server.stop(signal.SIGTERM)
+    assert output().count("Application shutdown complete") == 2, output()
+    assert not has_crashed(output()), output()
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("flag", ["", "--dedicated"])
 def test_the_workers_of_a_reload_do_not_wait_for_the_node(serve: Serve, flag: str) -> None:

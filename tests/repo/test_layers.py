@@ -52,7 +52,8 @@ LAYERS: dict[str, set[str]] = {
     "node": {"_calling", "_commands", "_config", "_node", "log", "machines", "worker"}
     | {"_node.optional_parts", "_server", "_server.tasks"},
     "_node.optional_parts": {"_config", "_server.tasks", "_server.zookeeper"},
-    "_node.command_line": {"_commands", "_config", "_config.files", "_node", "_server.groups"},
+    "_node.command_line": {"_commands", "_config", "_config.files", "_node"}
+    | {"_server", "_server.groups"},
     "_node.deferred": {"node"},
     "_node.from_flags": {"_commands", "_config", "_node", "_node.command_line", "_storage"}
     | {"machines", "node"},

@@ -308,7 +308,7 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
     address = parse_address(given["addr"]) if given.get("addr") else None
 
     # In Redis, `port 0` turns off plain TCP. Here, the TLS port then becomes the node's own port.
-    # Without one, the node still needs an address, but serves nobody there.
+    # Without one, the node opens no port, and its address only names it among the members.
     if port == 0 and given.get("unix_socket") and not given.get("tls_port"):
         values |= {"is_unix_only": True, "bind": LOOPBACK}
         if address is None:
@@ -371,7 +371,8 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     if (
         settings.has_secret
         or settings.accept_unproven
-        or not (has_login or has_user_lines(settings) or settings.is_unix_only)
+        or settings.is_unix_only
+        or not (has_login or has_user_lines(settings))
     ):
         return None
 

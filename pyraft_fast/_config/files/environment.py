@@ -121,18 +121,21 @@ def _normalized(variable: str) -> str:
 
 
 def refuse_unknown(environment: Mapping[str, str]) -> None:
-    """Raise ConfigError for a variable that has our prefix, but would have no effect."""
-    for variable in meant_for_a_node(environment):
-        if _directive_of(variable):
-            continue
-        word = _normalized(variable).removeprefix(PREFIX)
-        known = [name.removeprefix(PREFIX) for name in DIRECTIVES]
-        close = difflib.get_close_matches(word, known, 1, TYPO_LIKENESS_MIN)
-        if meant := GUESSES.get(word) or next(iter(close), ""):
-            raise ConfigError(f"{variable} is not a setting; did you mean {PREFIX}{meant}?")
-        if redis_only.is_known(word.lower().replace("_", "-")):
-            raise ConfigError(f"{variable} is a setting of Redis that a node lacks; unset it")
-        raise ConfigError(f"{variable} is not a setting; unset it, or give it another prefix")
+    """Raise ConfigError with all variables that have our prefix, but would have no effect."""
+    unknown = [name for name in meant_for_a_node(environment) if not _directive_of(name)]
+    if unknown:
+        raise ConfigError(" ".join(map(_describe_unknown, unknown)).removesuffix("."))
+
+
+def _describe_unknown(variable: str) -> str:
+    word = _normalized(variable).removeprefix(PREFIX)
+    known = [name.removeprefix(PREFIX) for name in DIRECTIVES]
+    close = difflib.get_close_matches(word, known, 1, TYPO_LIKENESS_MIN)
+    if meant := GUESSES.get(word) or next(iter(close), ""):
+        return f"{variable} is not a setting; did you mean {PREFIX}{meant}?"
+    if redis_only.is_known(word.lower().replace("_", "-")):
+        return f"{variable} is a setting of Redis that a node lacks; unset it."
+    return f"{variable} is not a setting; unset it, or give it another prefix."
 
 
 def read_variables(environment: Mapping[str, str], flags: Collection[str]) -> Variables:

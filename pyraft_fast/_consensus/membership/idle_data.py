@@ -17,6 +17,7 @@ from pyraft_fast._storage import names
 from pyraft_fast._storage.barrier import restored_fingerprint
 from pyraft_fast._storage.disk import Disk, list_folder
 from pyraft_fast._storage.lock import idle_nids, is_in_use
+from pyraft_fast._storage.pyraft_files import pyraft_refusal
 from pyraft_fast.errors import StartError, StorageError
 
 
@@ -41,7 +42,8 @@ def refusal_to_found(settings: Settings, disk: Disk) -> StartError | None:
                 f"data. Start with -i {other}, or restore again with -i {nid}; to start afresh, "
                 "use an empty --dir"
             )
-    return StartError(settings.redis_refusal) if settings.redis_refusal else None
+    refusal = settings.redis_refusal or pyraft_refusal(folder, nid)
+    return StartError(refusal) if refusal else None
 
 
 def _is_neighbour(settings: Settings, other: str, disk: Disk) -> bool:

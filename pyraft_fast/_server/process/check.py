@@ -5,7 +5,9 @@ before a restart.
 """
 
 import os
+import sys
 from pathlib import Path
+from typing import Final
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
@@ -13,13 +15,16 @@ from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import check_closed
-from pyraft_fast._server.process.restore import check_backup
+from pyraft_fast._server.process.restore import check_backup, has_data
 from pyraft_fast._server.process.startup import config_warnings
+from pyraft_fast._storage.pyraft_files import pyraft_refusal
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ConfigError, printable
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker
+
+SOCKET_PATH_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
 
 
 def report(
@@ -30,10 +35,14 @@ def report(
     `warnings` are those from reading the configuration file, and are printed first.
     """
     _check_writable(Path(settings.folder), logfile)
+    if settings.unix_socket:
+        _check_socket(Path(settings.unix_socket), Path(settings.folder))
     if backup:
         check_backup(backup, settings)
-    if settings.redis_refusal and not settings.others:  # with a list, it may find a cluster
-        raise ConfigError(settings.redis_refusal)
+    elif not settings.others:  # with a list, it may find a cluster
+        refusal = settings.redis_refusal or pyraft_refusal(settings.folder, settings.nid)
+        if refusal and not has_data(settings.folder, settings.nid):
+            raise ConfigError(refusal)
 
     # Load the password and the configured users into a throwaway store. `restrict` checks their ACL
     # rules against the built-in commands.
@@ -46,7 +55,7 @@ def report(
     lines = [f"warning: {text}" for text in warnings]
     if users.configured:
         lines.append(f"users: {', '.join(users.configured)}")
-    lines.append(f"ok: node {settings.nid} at {settings.addr}, with its data in {settings.folder}")
+    lines.append(f"ok: node {settings.nid} at {settings.place}, with its data in {settings.folder}")
     return [*map(printable, lines)]
 
 
@@ -63,3 +72,19 @@ def _check_writable(folder: Path, logfile: str | None) -> None:
     # The data folder may not exist yet, and has been checked above.
     if place != folder and not os.access(place, os.W_OK):
         raise ConfigError(f"cannot log to {logfile}")
+
+
+def _check_socket(path: Path, folder: Path) -> None:
+    """Raise ConfigError if the node could not listen at `path`. A live node's socket passes."""
+    # A start would create the data directory and its parents, but no other folder.
+    if not (path.parent.is_dir() or folder.is_relative_to(path.parent)):
+        problem = f"the folder {path.parent} does not exist; create it, or"
+    elif path.parent.is_dir() and not os.access(path.parent, os.W_OK | os.X_OK):
+        problem = f"this user cannot write in {path.parent}; allow that, or"
+    elif os.path.lexists(path) and not path.is_socket():
+        problem = "another file has that name;"
+    elif len(os.fsencode(path)) > SOCKET_PATH_BYTES_MAX:
+        problem = f"the path has more than {SOCKET_PATH_BYTES_MAX} bytes;"
+    else:
+        return
+    raise ConfigError(f"cannot listen at {path}: {problem} choose another path with --unixsocket")

@@ -166,8 +166,9 @@ class Engine:
 
         # The generator adds each socket as it opens, so that none leaks if a later one fails.
         self._listeners.extend(startup.listen_for_node(settings))
-        self.where = Address(*self._listeners[0].getsockname()[:2])
-        self.port = self.where.port
+        if not settings.is_unix_only:
+            self.where = Address(*self._listeners[0].getsockname()[:2])
+            self.port = self.where.port
 
     def _start_thread(self) -> None:
         loop = self.thread.open_loop()

@@ -5,6 +5,7 @@ need the cluster secret, which `_consensus.transport.handshake` checks on each c
 covers all ports. This module refuses a start that contradicts those rules, and judges clients.
 """
 
+import os
 from typing import Final
 
 from pyraft_fast._config.address import (
@@ -20,13 +21,16 @@ from pyraft_fast._security.secrets import ADD_SECRET, secret_missing
 from pyraft_fast._server.process.startup import resolve_host
 from pyraft_fast.errors import ConfigError, Denied
 
-# Redis' clients know the first words. The command for Docker uses a variable, like our examples.
+DOCKER_MARK: Final = "/.dockerenv"  # Podman and others set the variable `container` instead
+# Redis' clients know the first words.
 DENIED: Final = (
-    "Redis is running in protected mode because protected mode is enabled and no password is set "
-    "for the default user. Clients on other hosts must log in. Start the node with "
-    "--requirepass-file FILE, or create a user on its own host, or start it with --insecure and "
-    "without `protected-mode yes` if you trust the network. To a container, even its own host is "
-    "another one, so start that with: docker run "
+    "Redis is running in protected mode because no password is set, so clients on other hosts are "
+    "refused. Start the node with --requirepass-file FILE, or with --insecure and without "
+    "`protected-mode yes` if you trust the network"
+)
+DENIED_IN_CONTAINER: Final = (
+    "Redis is running in protected mode because no password is set, so clients outside its "
+    "container are refused. Start it with a password, as in: docker run "
     '-p 5010:5010 -e PYRAFT_FAST_REQUIREPASS="$PASSWORD" pyraft-fast'
 )
 
@@ -107,5 +111,6 @@ def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) ->
     A client's certificate takes no password's place, since its authority may sign for anybody.
     """
     if settings.protected and lets_in and not is_same_host(peer, local):
-        return Denied(DENIED)
+        is_in_container = "container" in os.environ or os.path.exists(DOCKER_MARK)
+        return Denied(DENIED_IN_CONTAINER if is_in_container else DENIED)
     return None

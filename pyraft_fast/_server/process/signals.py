@@ -82,12 +82,12 @@ def on_signals(
 
 
 @contextlib.contextmanager
-def after_own_handlers(notify: Callable[[], object]) -> Iterator[None]:
+def after_own_handlers(notify: Callable[[], object]) -> Iterator[bool]:
     """Call `notify` after the program's own handler of SIGINT or SIGTERM, if it has one.
 
     Such a handler often just sets a flag for the program's main loop. While `with node:` waits for
     the node to start, that loop does not run, and the signal would have no effect. So the caller
-    passes a `notify` that ends its wait.
+    passes a `notify` that ends its wait. This yields True if such a signal has come already.
     """
     own: dict[int, Any] = {}
 
@@ -102,11 +102,20 @@ def after_own_handlers(notify: Callable[[], object]) -> Iterator[None]:
                 own[ending] = handler
                 signal.signal(ending, handle)
     try:
-        yield
+        yield any(map(_has_had_signal, own.values()))
     finally:
         for number, handler in own.items():
             if signal.getsignal(number) is handle:
                 signal.signal(number, handler)
+
+
+def _has_had_signal(handler: object) -> bool:
+    """Whether a web server's handler has run already.
+
+    A worker of uvicorn installs its handler before it imports the application. The handler only
+    sets `should_exit` on the server, which ignores that until the lifespan has started.
+    """
+    return getattr(getattr(handler, "__self__", None), "should_exit", False) is True
 
 
 def program_handles_sigterm() -> bool:

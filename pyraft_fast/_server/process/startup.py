@@ -215,6 +215,11 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
 
     Raises StartError.
     """
+    if settings.is_unix_only:
+        yield _listen_at_socket(settings)
+        yield socket.socket()  # consensus takes a descriptor, but does not listen on this one
+        return
+
     main, port, binds = settings.bind_host, settings.port, settings.binds
 
     # With several addresses, `::` must leave IPv4 alone, or it would collide with the others. The
@@ -242,7 +247,11 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
             yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
 
     if settings.unix_socket:
-        yield listen_at(settings.unix_socket, int(settings.unix_socket_mode, 8), CLIENT_BACKLOG)
+        yield _listen_at_socket(settings)
+
+
+def _listen_at_socket(settings: Settings) -> socket.socket:
+    return listen_at(str(settings.unix_socket), int(settings.unix_socket_mode, 8), CLIENT_BACKLOG)
 
 
 def _can_bind(host: str) -> bool:

@@ -82,7 +82,7 @@ def _pin_path(settings: Settings, server_pid: int) -> Path:
     # must not inherit each other's data.
     test = os.environ.get("PYTEST_CURRENT_TEST", "")
     # The server's start time tells it from an earlier one with the same pid.
-    identity = ascii([start_of(server_pid), settings.addr, test])
+    identity = ascii([start_of(server_pid), settings.place, test])
     digest = hashlib.sha256(identity.encode()).hexdigest()
     return _pins_folder(tempfile.gettempdir(), os.geteuid()) / f"{server_pid}-{digest}"
 

@@ -73,7 +73,7 @@ WAYS = {
 DOCKER = """
 import json, os, sys
 entry, default = json.loads(os.environ["IMAGE"])
-words = sys.argv[2:]
+words, os.environ["container"] = sys.argv[2:], "docker"
 while (word := words.pop(0)) != "pyraft-fast":
     if word == "-e":
         os.environ.update([words.pop(0).split("=", 1)])

@@ -13,6 +13,7 @@ from pyraft_fast._config.files.environment import DIRECTIVES, NAMES, refuse_unkn
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._config.settings import SETTINGS, Settings
 from pyraft_fast._output.development import SOURCES_VARIABLE
+from pyraft_fast._server.process.origin import record_origin
 from pyraft_fast._storage import names
 from pyraft_fast.errors import ConfigError
 from tests import ROOT
@@ -166,6 +167,12 @@ def test_a_wrong_variable_is_named(
     assert said in error and "sesame" not in error
 
 
+def test_all_unknown_variables_are_reported_at_once() -> None:
+    names = ["PYRAFT_FAST_COLOUR", "PYRAFT_FAST_PASSWORD", "PYRAFT_FAST_SAVE"]
+    with pytest.raises(ConfigError, match="{} is not.*{} is not.*{} is a setting".format(*names)):
+        refuse_unknown(dict.fromkeys([*names, "PYRAFT_FAST_DIR"], "1"))
+
+
 def test_the_prefix_counts_in_small_letters_too() -> None:
     with pytest.raises(ConfigError, match="did you mean PYRAFT_FAST_REQUIREPASS"):
         refuse_unknown({"pyraft_fast_requirepass": "sesame"})
@@ -220,6 +227,7 @@ def test_a_node_for_looking_into_a_backup_joins_no_cluster_by_accident(
     assert not load(*flags, "--drill", **variables).ensemble
     assert load(*flags, "-e", "127.0.0.1:5020", **variables).ensemble
     assert load("-l", "backup", ADDRESS="127.0.0.1:5010", **variables).ensemble
+    record_origin("backup", Settings("1", "127.0.0.1:6010"))
     Path(names.segment_name("1", 1)).touch()  # a member with a leftover -l
     assert load(*flags, **variables).ensemble
 

@@ -12,7 +12,7 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, cast
+from typing import Final
 
 from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._config.passwords import is_pipe
@@ -35,15 +35,6 @@ logger = get_logger(__name__)
 HANDSHAKES_MAX: Final = 1024  # under way
 HANDSHAKE_SECONDS_MAX: Final = 10.0
 WARN_SECONDS: Final = 10.0  # between warnings about failed handshakes
-
-
-class Refusal(asyncio.Protocol):
-    """Turns away the clients of a port that the node holds only as its address."""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
-        self._transport.write(b"-DENIED this node serves clients only at its Unix socket\r\n")
-        self._transport.close()
 
 
 class Ports:
@@ -89,7 +80,7 @@ class Ports:
         make_port = partial(make_port, on_refusal=front.count_refusal)
         is_plain = settings.tls_port != settings.port
         protocol = self._plain if is_plain else self._secured
-        self._ports = [make_port(loop, listener, Refusal if settings.is_unix_only else protocol)]
+        self._ports = [make_port(loop, listener, protocol)]
         for other in others:
             is_plain = other.family == socket.AF_UNIX or other.getsockname()[1] != settings.tls_port
             self._ports.append(make_port(loop, other, self._plain if is_plain else self._secured))

@@ -117,6 +117,20 @@ def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple
         yield inside, node.client
 
 
+@pytest.mark.parametrize("sign", ["none", "file", "variable"])
+def test_the_refusal_has_two_sentences_and_mentions_docker_only_in_a_container(
+    sign: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(protected_mode, "DOCKER_MARK", tmp_path / "file")
+    monkeypatch.delenv("container", raising=False)
+    (tmp_path / sign).touch()
+    if sign == "variable":
+        monkeypatch.setenv("container", "podman")
+    said = str(protected_mode.refuse_stranger(Settings("1", HERE), True, "192.0.2.2", "192.0.2.1"))
+    assert len(said.split(". ")) == 2
+    assert ("docker" in said) == (sign != "none")
+
+
 def test_a_client_on_another_host_cannot_become_a_default_user_without_a_password(
     elsewhere: tuple[Any, Any],
 ) -> None:

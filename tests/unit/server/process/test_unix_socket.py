@@ -4,15 +4,19 @@ import socket
 import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import pytest
 
 from pyraft_fast._config.address import Address
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._resp import encode_command
+from pyraft_fast._server.process.check import report
+from pyraft_fast._server.process.startup import make_folder
+from pyraft_fast._server.process.unix_socket import listen_at
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import StartError
+from pyraft_fast.errors import ConfigError, StartError
 from tests.unit.server.fake import running
 
 
@@ -59,7 +63,30 @@ def test_only_a_file_that_a_dead_server_has_left_is_replaced(tmp_path: Path, pat
 
 
 def test_port_0_leaves_only_the_socket(tmp_path: Path, path: Path) -> None:
-    with running(tmp_path, unix_socket=path, is_unix_only=True) as node, node.client() as client:
-        assert client.reply().startswith("-DENIED")
-        assert client.ended()
+    with running(tmp_path, unix_socket=path, is_unix_only=True) as node:
         assert ask(path, "PING") == "PONG"
+        with pytest.raises(ConnectionRefusedError):
+            node.client()
+
+
+@pytest.mark.parametrize(
+    ("name", "said"),
+    [
+        ("run/s", "the folder .*/run does not exist"),
+        ("data/node/run/s", "the folder .*/run does not exist"),
+        ("file", "another file has that name"),
+        ("s" * 108, "the path has more than"),
+        ("s", ""),
+        ("data/s", ""),
+        ("data/node/s", ""),
+    ],
+)
+def test_the_check_refuses_the_same_sockets_as_a_start(path: Path, name: str, said: str) -> None:
+    (path.parent / "file").touch()
+    folder, path = path.parent / "data" / "node", path.parent / name
+    settings = Settings("1", "127.0.0.1:5010", folder=str(folder), unix_socket=str(path))
+    with pytest.raises(ConfigError, match=said) if said else nullcontext():
+        report(settings, [], None, None)
+    make_folder(settings.folder)
+    with pytest.raises(StartError) if said else nullcontext(), listen_at(str(path), 0, 1):
+        report(settings, [], None, None)  # beside the running node
