@@ -1,19 +1,17 @@
-# The copies that a program gets from `node.data` outside a write. Included by _keyspace.pyx.
+# The copies that a program gets from `node.data` outside a handler. Included by _keyspace.pyx.
 #
-# A read handler may change its copy. Those of threads and callbacks are read-only, since their
-# authors probably mean to change the data.
+# Those of threads and callbacks are read-only, since a change is probably meant for the data.
 #
 # A small value is copied at once. A large one gets a *lazy* copy, which copies each part when it is
-# used, so that `node.data["users"]["ann"]` costs the same for any number of users. The first change
-# *fills* it with all parts.
+# used, so that `node.data["users"]["ann"]` costs the same for any number of users.
 #
-# An encoder that is written in C reads a dict's or list's memory, past these methods. So that
-# memory has the stored parts until the copy is filled. Where even that would take too long, the
-# encoder must raise TypeError rather than miss data, so the memory has an `Unfilled`. A read
-# handler then runs again with whole copies (`ReadHandler`). A list has one for each element, since
-# msgpack takes its length from the memory, but its elements from `__iter__`.
+# An encoder that is written in C reads a dict's or list's memory, past these methods. It must find
+# no stored container there, which a handler may be changing. And it must raise rather than miss
+# data. So the memory has an `Unfilled` for each container, or for everything if the value is long.
+# A list has one for each element, since msgpack takes its length from the memory.
 #
-# C code that hands parts to the program must not find the stored ones; see _keyspace_detours.pxi.
+# A read handler gets a long deque as a lazy list too, since `json` refuses deques. That one hands
+# out the stored parts, and its first change *fills* it with all of them.
 
 import operator
 
@@ -35,8 +33,6 @@ cdef extern from *:
 
 cdef enum:
     SPARE_LISTS_MAX = 4
-
-cdef object _lazy_mark = object()  # each lazy dict or list refers to it, so we know if one exists
 
 
 cdef inline bint is_immutable(PyObject* value) noexcept:
@@ -73,13 +69,14 @@ cdef inline bint is_copied(object value) except -1:
 
 cdef inline object committed(object stored):
     """Return a stored container, once no other thread is changing it in a way it may undo."""
-    if _logs and (log := log_of(stored)) is not None:
-        (<Log> log).journal.await_end()
+    cdef Log log = log_of(stored)
+    if log is not None and log.is_changed:
+        log.journal.await_lock()
     return stored
 
 
 cdef object copy_for_program(object value, bint is_read_only, bint is_whole):
-    """A copy of a stored value, or of a part of one. Unless `is_whole`, it may be lazy."""
+    """A copy of a stored value, or of a part of one. Only a read-only one may be lazy."""
     cdef Py_ssize_t left = sizes.read_copy_values_max
     if is_scalar(<PyObject*> value):
         return str(value) if type(value) is RawText else value
@@ -93,7 +90,7 @@ cdef object copy_for_program(object value, bint is_read_only, bint is_whole):
     is_whole = is_whole or is_small(value, &left)
     if PyDict_Check(value):
         if not is_whole:
-            return LazyDict(value, is_read_only)
+            return LazyDict(value)
         entries = PyDict_Copy(value)
         copy_entries(entries, is_read_only)
         if is_read_only:
@@ -103,9 +100,9 @@ cdef object copy_for_program(object value, bint is_read_only, bint is_whole):
 
     if not isinstance(value, (list, tuple, deque)):  # a set, a sorted set or a stream
         value = value.copy() if is_whole else value
-        return value if is_whole and not is_read_only else LazyValue(value, is_read_only)
+        return LazyValue(value) if is_read_only else value
     if not (is_whole or PyTuple_Check(value)):
-        return LazyList(value, is_read_only)
+        return LazyList(value, True)
 
     cdef list items = list_of(value)
     cdef Py_ssize_t at
@@ -188,95 +185,23 @@ class ReadOnlyList(ProgramCopy, list):
         return list(self)
 
 
-class FilledDict(ProgramCopy, dict):
-    """A `LazyDict` after its first change. Both need the same slots for that."""
-
-    __slots__ = ("_stored", "_parts", "_mark")
-
-    def _plain(self):
-        return dict(self)
-
-
 class FilledList(ProgramCopy, list):
-    """The same for a `LazyList`."""
+    """A read handler's `LazyList` after its first change. Both need the same slots for that."""
 
-    __slots__ = ("_stored", "_parts", "_mark")
+    __slots__ = ("_stored", "_is_read_only")
 
     def _plain(self):
         return list(self)
 
 
-@cython.final
-@cython.internal
-cdef class PartCopies:
-    """The copies that a read has got of a large container's parts. It may change them.
-
-    A loop would pile up a copy of each part. So of all but the newest few, we keep only those that
-    the read has changed or still holds.
-    """
-
-    cdef dict kept  # the address of a stored part -> its copy, and itself to reserve that address
-    cdef list recent  # a ring of stored parts and their copies, in turn
-    cdef Py_ssize_t oldest
-
-    def __cinit__(self):
-        self.kept, self.recent = {}, []
-
-    cdef object copy_of(self, object stored):
-        cdef Py_ssize_t at
-        for at in range(0, len(self.recent), 2):
-            if <PyObject*> PyList_GET_ITEM(self.recent, at) == <PyObject*> stored:
-                return self.recent[at + 1]
-        if self.kept and (found := self.kept.get(address_of(stored))) is not None:
-            return (<tuple> found)[0]
-
-        copy = copy_for_program(stored, False, False)
-        if len(self.recent) < 2 * sizes.open_loans_max:
-            self.recent += (stored, copy)
-            return copy
-        at, old = self.oldest, self.recent[self.oldest]
-        if not is_untouched(<PyObject*> PyList_GET_ITEM(self.recent, at + 1), old):
-            self.kept[address_of(old)] = self.recent[at + 1], old
-        self.oldest = (at + 2) % len(self.recent)
-        self.recent[at], self.recent[at + 1] = stored, copy
-        return copy
-
-
-cdef bint is_untouched(PyObject* copy, object stored) noexcept:
-    """Whether a copy is plain and unchanged, and only its holder leads to any part of it."""
-    cdef PyObject* key
-    cdef PyObject* part
-    cdef PyObject* stored_key
-    cdef PyObject* stored_part
-    cdef Py_ssize_t at = 0, stored_at = 0
-    if refs_of(copy) > 1 or kind_of(copy) != Py_TYPE(stored):
-        return False
-    if type(stored) is dict and PyDict_Size(<object> copy) == PyDict_Size(stored):
-        while PyDict_Next(stored, &stored_at, &stored_key, &stored_part):
-            PyDict_Next(<object> copy, &at, &key, &part)
-            if key != stored_key or not (
-                part == stored_part or is_untouched(part, <object> stored_part)
-            ):
-                return False
-        return True
-
-    if type(stored) is not list and type(stored) is not tuple:
-        return False
-    if PySequence_Fast_GET_SIZE(<object> copy) != PySequence_Fast_GET_SIZE(stored):
-        return False
-    for at in range(PySequence_Fast_GET_SIZE(stored)):
-        part = PySequence_Fast_GET_ITEM(<object> copy, at)
-        stored_part = PySequence_Fast_GET_ITEM(stored, at)
-        if not (part == stored_part or is_untouched(part, <object> stored_part)):
-            return False
-    return True
-
-
-cdef inline object part_of(PartCopies parts, object stored):
-    """The copy of a part. `parts` is None if the copies are read-only."""
-    if is_immutable(<PyObject*> stored):
+cdef inline object part_of(object stored, bint is_read_only=True):
+    if is_immutable(<PyObject*> stored) or not is_read_only:
         return stored
-    return copy_for_program(stored, True, False) if parts is None else parts.copy_of(stored)
+    return copy_for_program(stored, True, False)
+
+
+cdef inline object scalar_or_unfilled(object stored):
+    return _unfilled if not is_scalar(<PyObject*> stored) and is_copied(stored) else part_of(stored)
 
 
 class Unfilled:
@@ -290,7 +215,11 @@ class Unfilled:
 
 
 Unfilled.__name__ = "part of a large value from node.data (take copy.deepcopy of that value)"
+Unfilled.__qualname__ = Unfilled.__name__
 cdef object _unfilled = Unfilled()
+# Code that copies this dict must fail too, so its second key has no hash from here on.
+cdef dict _unfilled_entries = {"": _unfilled, _unfilled: _unfilled}
+Unfilled.__hash__ = None
 cdef list _spare_lists = []  # of placeholders; reusing them keeps a long list's copy cheap
 
 
@@ -323,7 +252,7 @@ cdef int empty_memory(object items) except -1:
     """Empty the memory of a lazy list, and keep its placeholders for another."""
     cdef list spare = []
     swap_lists(items, spare)
-    if spare and spare[0] is _unfilled:
+    if len(spare) > sizes.plain_list_max and spare[0] is spare[len(spare) - 1] is _unfilled:
         hide_from_collector(spare)
         _spare_lists.append(spare)
         del _spare_lists[:-SPARE_LISTS_MAX]
@@ -331,45 +260,30 @@ cdef int empty_memory(object items) except -1:
 
 
 class LazyDict(ProgramCopy, dict):
-    __slots__ = ("_stored", "_parts", "_mark")
+    __slots__ = ("_stored",)
 
-    def __init__(self, stored, bint is_read_only):
-        follow_converters()
-        self._parts = None if is_read_only else PartCopies()
-        self._stored, self._mark = stored, _lazy_mark
-        if PyDict_Size(stored) <= sizes.shallow_copy_entries_max:
-            if is_read_only:  # a write may change the original at any time
-                self._stored = stored = PyDict_Copy(stored)
-            PyDict_Update(self, stored)
-        else:
-            PyDict_SetItem(self, "", _unfilled)
+    def __init__(self, stored):
+        self._stored = stored
+        if PyDict_Size(stored) > sizes.shallow_copy_entries_max:
+            PyDict_Update(self, _unfilled_entries)
+            return
+        self._stored = PyDict_Copy(stored)  # a write may change the original at any time
+        for key, part in (<dict> self._stored).items():
+            PyDict_SetItem(self, key, scalar_or_unfilled(part))
 
     def _entries(self):
         """The stored entries, for a loop. Writes go on while a thread is in one."""
-        return self._stored if self._parts is not None else PyDict_Copy(committed(self._stored))
+        return PyDict_Copy(committed(self._stored))
 
     def _plain(self):
-        cdef PartCopies parts = self._parts
-        return {key: part_of(parts, part) for key, part in dict.items(self._entries())}
-
-    def _show(self):
-        """Put the copies of all parts into the memory."""
-        entries = self._plain()
-        PyDict_Clear(self)
-        PyDict_Update(self, entries)
-
-    def _fill(self):
-        self._show()
-        self._stored = self._parts = self._mark = None
-        self.__class__ = FilledDict
-        return self
+        return dict(self.items())
 
     def __getitem__(self, key):
-        return part_of(self._parts, committed(self._stored)[key])
+        return part_of(committed(self._stored)[key])
 
     def get(self, key, default=None, /):
         part = committed(self._stored).get(key, _nothing)
-        return default if part is _nothing else part_of(self._parts, part)
+        return default if part is _nothing else part_of(part)
 
     def __contains__(self, key):
         return key in committed(self._stored)
@@ -409,18 +323,6 @@ class LazyKeys(ProgramCopy, KeysView):
         return reversed(self._mapping)
 
 
-def _lazy_entries(entries, order, bint gives_items):
-    """Yield the items or values of a `LazyDict`, which the loop's body may fill and change."""
-    if type(entries) is not LazyDict:
-        yield from order(dict.items(entries) if gives_items else dict.values(entries))
-        return
-    cdef PartCopies parts = entries._parts
-    lazy = LazyDict
-    for key, part in order(dict.items(entries._entries())):
-        part = part_of(parts, part) if type(entries) is lazy else entries[key]
-        yield (key, part) if gives_items else part
-
-
 class LazyItems(ProgramCopy, ItemsView):
     __slots__ = ()
 
@@ -428,10 +330,10 @@ class LazyItems(ProgramCopy, ItemsView):
         return self._mapping._plain().items()
 
     def __iter__(self):
-        return _lazy_entries(self._mapping, iter, True)
+        return ((key, part_of(part)) for key, part in self._mapping._entries().items())
 
     def __reversed__(self):
-        return _lazy_entries(self._mapping, reversed, True)
+        return ((key, part_of(part)) for key, part in reversed(self._mapping._entries().items()))
 
 
 class LazyValues(ProgramCopy, ValuesView):
@@ -441,54 +343,47 @@ class LazyValues(ProgramCopy, ValuesView):
         return self._mapping._plain().values()
 
     def __iter__(self):
-        return _lazy_entries(self._mapping, iter, False)
+        return (part_of(part) for part in self._mapping._entries().values())
 
     def __reversed__(self):
-        return _lazy_entries(self._mapping, reversed, False)
+        return (part_of(part) for part in reversed(self._mapping._entries().values()))
 
 
 class LazyList(ProgramCopy, list):
-    __slots__ = ("_stored", "_parts", "_mark")
+    __slots__ = ("_stored", "_is_read_only")
 
     def __init__(self, stored, bint is_read_only):
-        follow_converters()
-        self._parts = None if is_read_only else PartCopies()
-        self._stored, self._mark = stored, _lazy_mark
-        if len(stored) <= sizes.plain_list_max:
-            self._stored = list_of(stored)  # a write may change the original at any time
-            PyList_SetSlice(self, 0, 0, self._stored)
-        else:
+        self._stored, self._is_read_only = stored, is_read_only
+        if len(stored) > sizes.plain_list_max:
             add_placeholders(self, len(stored))
+            return
+        self._stored = list_of(stored)  # a write may change the original at any time
+        PyList_SetSlice(self, 0, 0, [scalar_or_unfilled(part) for part in self._stored])
 
     def __del__(self):
         empty_memory(self)
 
     def _elements(self):
         """The stored elements, for a loop. Writes go on while a thread is in one."""
-        return self._stored if self._parts is not None else list_of(committed(self._stored))
+        return list_of(committed(self._stored)) if self._is_read_only else self._stored
 
     def _plain(self):
-        cdef PartCopies parts = self._parts
-        return [part_of(parts, part) for part in self._elements()]
+        cdef bint is_read_only = self._is_read_only
+        return [part_of(part, is_read_only) for part in self._elements()]
 
-    def _show(self):
-        """Put the copies of all parts into the memory."""
+    def _fill(self):
         items = self._plain()
         empty_memory(self)
         swap_lists(self, items)
-
-    def _fill(self):
-        self._show()
-        self._stored = self._parts = self._mark = None
+        self._stored = None
         self.__class__ = FilledList
-        return self
 
     def __getitem__(self, index):
-        cdef PartCopies parts = self._parts
+        cdef bint is_read_only = self._is_read_only
         found = committed(self._stored)[index]
         if type(index) is slice:
-            return [part_of(parts, part) for part in found]
-        return part_of(parts, found)
+            return [part_of(part, is_read_only) for part in found]
+        return part_of(found, is_read_only)
 
     def __len__(self):
         return len(committed(self._stored))
@@ -500,18 +395,27 @@ class LazyList(ProgramCopy, list):
         elements = self._elements()
         return _lazy_elements(self, reversed(elements), len(elements) - 1, -1)
 
+    def __contains__(self, value):
+        return value in self._elements()
+
+    def count(self, value, /):
+        return self._elements().count(value)
+
+    def index(self, *arguments):
+        return self._elements().index(*arguments)
+
     def copy(self):
         return self._plain()
 
 
 def _lazy_elements(items, stored, Py_ssize_t at, Py_ssize_t step):
     """Yield the elements of a `LazyList`, which the loop's body may fill and change."""
-    cdef PartCopies parts = items._parts
+    cdef bint is_read_only = items._is_read_only
     lazy = LazyList
     for part in stored:
         if type(items) is not lazy:
             break
-        yield part_of(parts, part)
+        yield part_of(part, is_read_only)
         at += step
     while type(items) is not lazy and 0 <= at < len(items):
         yield items[at]
@@ -521,12 +425,11 @@ def _lazy_elements(items, stored, Py_ssize_t at, Py_ssize_t step):
 class LazyValue(ProgramCopy):
     """Stands for a set, a sorted set or a stream."""
 
-    __slots__ = ("_value", "_parts", "_is_filled")
+    __slots__ = ("_value",)
     __hash__ = None
 
-    def __init__(self, value, bint is_read_only):
-        self._value, self._is_filled = value, False
-        self._parts = None if is_read_only else ()
+    def __init__(self, value):
+        self._value = value
 
     @property
     def __class__(self):
@@ -535,17 +438,10 @@ class LazyValue(ProgramCopy):
     def _plain(self):
         return committed(self._value).copy()
 
-    def _fill(self):
-        if not self._is_filled:
-            self._value, self._is_filled = self._plain(), True
-        return self._value
-
     def __getattr__(self, name):
         found = getattr(committed(self._value), name)
         if name in _OTHER_READS:
             return found
-        if self._parts is not None:
-            return getattr(self._fill(), name)
         return _refuse_change if name in _OTHER_CHANGES else getattr(self._plain(), name)
 
     def __contains__(self, member):
@@ -555,17 +451,18 @@ class LazyValue(ProgramCopy):
         return len(committed(self._value))
 
     def __iter__(self):
-        return iter(self._value if self._parts is not None else self._plain())
+        return iter(self._plain())
 
 
 def _filling(name):
-    """A method that changes a lazy copy."""
+    """A method that changes a lazy list."""
 
     def change(self, *args, **kwargs):
-        if self._parts is None and isinstance(self, (LazyDict, LazyList, LazyValue)):
+        if self._is_read_only:
             _refuse_change()
-        filled = self._fill() if type(self) not in (FilledDict, FilledList) else self
-        return getattr(filled, name)(*args, **kwargs)
+        if type(self) is LazyList:
+            self._fill()
+        return getattr(self, name)(*args, **kwargs)
 
     return PyInstanceMethod_New(change)
 
@@ -583,13 +480,13 @@ def _on_plain(function, bint is_reflected=False):
 cdef add_methods():
     for name in _DICT_CHANGES:
         setattr(ReadOnlyDict, name, _refuse_change)
-        setattr(LazyDict, name, _filling(name))
+        setattr(LazyDict, name, _refuse_change)
     for name in _LIST_CHANGES:
         setattr(ReadOnlyList, name, _refuse_change)
         setattr(LazyList, name, _filling(name))
     for name in _OTHER_CHANGES:
         if name.startswith("__"):
-            setattr(LazyValue, name, _filling(name))
+            setattr(LazyValue, name, _refuse_change)
 
     for kind, operators in (
         (LazyDict, ["or"]), (LazyList, ["add", "mul"]),
@@ -600,18 +497,6 @@ cdef add_methods():
             setattr(kind, f"__{name}__", _on_plain(getattr(operator, f"__{name}__")))
         for name in operators:
             setattr(kind, f"__r{name}__", _on_plain(getattr(operator, f"__{name}__"), True))
-    # These compare the parts, which a read handler may have changed.
-    LazyList.__contains__ = _searching("__contains__")
-    LazyList.count, LazyList.index = _searching("count"), _searching("index")
-
-
-def _searching(name):
-    def search(self, *args):
-        cdef PartCopies parts = self._parts
-        has_copies = parts is not None and parts.recent
-        return getattr(self._plain() if has_copies else committed(self._stored), name)(*args)
-
-    return PyInstanceMethod_New(search)
 
 
 add_methods()

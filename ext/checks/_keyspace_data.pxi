@@ -36,6 +36,9 @@ cdef class Keyspace(PackedDict):
     def __init__(self, KeyTracker tracker=None, /):
         """Keyspaces that share `tracker` are tracked together."""
 
+    def __dealloc__(self):
+        remove_entry(<PyObject*> self)
+
     def link_deadlines(self, Deadlines deadlines, /):
         """Drop a key's deadline whenever a program's handler replaces or removes its value."""
         self.deadlines = deadlines
@@ -109,6 +112,8 @@ cdef class Keyspace(PackedDict):
             self.exposed.discard(key)
         if is_packed(<PyObject*> value):
             return self.put(key, unpack(value) if self.warm_max < 0 else value)
+        if not (is_scalar(<PyObject*> value) or self.tracker.journal.has_handler):
+            follow_to_key(self, key, value)
         if self.warm_max < 0 or never_packs(<PyObject*> value):
             return self.put(key, value)
         if Py_TYPE(value) == &PyUnicode_Type:
@@ -175,8 +180,7 @@ cdef class Keyspace(PackedDict):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL or found is <PyObject*> None:
             return None
-        kind = type_of(found)
-        return _plain_kinds.get(kind, kind) if self.tracker.journal.has_handler else kind
+        return list if kind_of(found) == _stored_list_kind else type_of(found)
 
     def view(self, key, /):
         """The bytes of the value at `key` if it is exactly a str or bytes, otherwise None."""
@@ -234,7 +238,7 @@ cdef class Keyspace(PackedDict):
     cdef bint needs_views(self) except -1:
         """Whether the views and iterators of a plain dict would show the caller too much."""
         if self.tracker.runner_here() == READ_HANDLER or self.tracker.in_journaled_read():
-            self.tracker.read_copies.has_lazy = True  # a view in its answer must not outlive it
+            self.tracker.read_copies.has_views = True  # a view in its answer must not outlive it
         return self.tracker.is_other_thread() or self.tracker.is_outside()
 
     def __len__(self):
@@ -285,13 +289,17 @@ cdef class Keyspace(PackedDict):
     def __repr__(self):
         return repr(self.visible())
 
-    def keep(self, key, value, /):
-        """Set a key without checking the value, and keep its deadline."""
+    def keep(self, key, value, bint is_conversion=True, /):
+        """Set a key without checking the value, and keep its deadline.
+
+        `is_conversion` says that a new container has the parts of the key's old one.
+        """
         self.tracker.check_change(key)
         if self.tracker.journal.has_handler:
-            self.tracker.journal.note_conversion(self, key, value)
+            if is_conversion:
+                self.tracker.journal.note_conversion(self, key, value)
             # RENAME stores a hash whose fields expire this way.
-            if self.tracker.in_write_handler() or self.tracker.journal.is_lent(value):
+            if self.tracker.in_write_handler() or self.tracker.journal.is_held(value):
                 self.tracker.journal.note_stored(self, key, value)
         elif self.tracker.in_write_handler():
             self.tracker.old_notes.note_replaced(key, PyDict_GetItemWithError(self, key))
@@ -313,7 +321,7 @@ cdef class Keyspace(PackedDict):
     cdef object for_program(self, object key, object value):
         """A fetched value as a program gets it. Short deques become lists, which `json` accepts.
 
-        A write handler gets the stored container. A read gets a copy, and the program's threads
+        A handler gets the stored container. A machine's read gets a copy, and the program's threads
         and callbacks get a read-only one.
         """
         cdef KeyTracker tracker = self.tracker
@@ -325,16 +333,18 @@ cdef class Keyspace(PackedDict):
             return value
 
         if tracker.in_journaled_read():
-            return tracker.read_copies.get(key, value)
+            return tracker.read_copies.get(self, key, value, value)
         if tracker.in_write_handler():
             if type(value) is not dict and isinstance(value, deque):
                 value = self.convert_deque(key, value)
+            if tracker.journal.has_handler:
+                value = tracker.journal.fetch(self, key, value)
             tracker.hold(value)
             return value
         if not tracker.is_outside():
             return value
         if tracker.runner_here() == READ_HANDLER:
-            return tracker.read_copies.get(key, self.without_due_fields(value))
+            return tracker.read_copies.get(self, key, value, self.without_due_fields(value))
         return copy_for_program(self.without_due_fields(value), True, False)
 
     cdef object without_due_fields(self, object value):
@@ -356,8 +366,9 @@ cdef class Keyspace(PackedDict):
                 is_held = tracker.stored.checker.keeps_long_lists()
         if is_held or not is_short_list(items):
             return items
-        items = call_plain(items, _list_of, ())
+        items = list_of(items)
         if tracker.journal.has_handler:
+            items = stored_list(items)
             tracker.journal.note_conversion(self, key, items)
         self.put(key, items)
         return items
@@ -392,8 +403,6 @@ cdef class Keyspace(PackedDict):
             return given
         if self.tracker.is_recording() and not self.tracker.is_outside():
             self.tracker.note_fetch(key, given)
-            if self.tracker.in_journaled_handler():
-                self.tracker.journal.fetch(self, key, given)
         return given
 
     def __getitem__(self, key, /):
@@ -433,12 +442,14 @@ cdef class Keyspace(PackedDict):
             self.tracker.check_update(key)
         if self.tracker.is_recording():
             self.tracker.note_fetch(key, value, is_digested)
-        if self.tracker.journal.is_open and not is_scalar(<PyObject*> value):
-            if self.tracker.in_write_handler():  # which has called the command's function itself
-                self.tracker.journal.fetch(self, key, value)
-            else:
-                self.tracker.journal.save_at(self, key, value)
-        return value
+        cdef Journal journal = self.tracker.journal
+        if journal.expected:
+            journal.adopt_expected()
+        if not journal.is_open or is_scalar(<PyObject*> value):
+            return value
+        if self.tracker.in_write_handler():  # which has called the command's function itself
+            return journal.fetch(self, key, value)
+        return journal.save_at(self, key, value)
 
     def set(self, key, value, *, bint keep_expiry):
         """Set a key. With `keep_expiry` its deadline stays, as with INCR; otherwise it goes."""
@@ -464,7 +475,7 @@ cdef class Keyspace(PackedDict):
         if tracker.journal.has_handler:
             if tracker.in_write_handler():
                 return assign_for_handler(self, key, value, how)
-            if not is_scalar(<PyObject*> value) and tracker.journal.is_lent(value):  # as in RENAME
+            if not is_scalar(<PyObject*> value) and tracker.journal.is_held(value):  # as in RENAME
                 tracker.journal.note_stored(self, key, value)
 
         # Most built-in commands end here, since nothing needs to hear of the change.
@@ -507,13 +518,14 @@ cdef class Keyspace(PackedDict):
             return default
 
         self.tracker.check_change(key)
-        value = unpack(<object> found) if is_packed(found) else <object> found
+        if self.tracker.in_journaled_handler():  # the journal adopts a value in its place
+            value = self.unpacked_at(key, found)
+        else:
+            value = unpack(<object> found) if is_packed(found) else <object> found
         expose(self, key, value)
         if self.tracker.in_write_handler():
             value = self.for_program(key, value)
-            if self.tracker.journal.has_handler:
-                self.tracker.journal.fetch(self, key, value)
-            else:
+            if not self.tracker.journal.has_handler:
                 self.tracker.stored.take(key, value)
             self.clear_deadline(key)
         self.remove(key)

@@ -2,9 +2,10 @@
 #
 # A handler may store `Status.PAID`, but a snapshot holds only "paid". A later handler that reads
 # `.name` would then fail only on restarted nodes. So all nodes store "paid" when the handler ends.
+# The same goes for a time zone that a snapshot holds only as an offset.
 #
-# Deep in a large container, a member stays until that container's full check. A node that loads a
-# snapshot meanwhile gets the value. So digests, checks and commands must treat the two alike.
+# Below level 12, a member deep in a large container stays until that container's full check. A node
+# that loads a snapshot meanwhile gets the value. So digests and commands must treat the two alike.
 
 
 cdef int replace_enum_keys(object entries, object names) except -1:
@@ -50,7 +51,7 @@ cdef object without_enums(object value, ValueCheck stored):
         if is_scalar(<PyObject*> item):
             continue
         plain = item
-        if is_enum(item):
+        if is_replaced(item):
             plain = scalar_of(item)
         elif category(item) == CONTAINER and (chosen is None or name in chosen):
             plain = without_enums(item, stored)
@@ -71,3 +72,8 @@ cdef int replace_enums(Keyspace data, object key, ValueCheck stored) except -1:
     if plain is not value:
         data.put(key, plain)
     return 0
+
+
+def stored_form(record, /):
+    """Replace the members of enums, and the time zones of libraries, in a storable record."""
+    return without_enums(record, None)

@@ -77,7 +77,7 @@ cdef class ValueCheck:
         is_text = type(value) is str
         if kind == UNSTORABLE and is_top_key(key) and not is_text and self.allows_scalar(value):
             return value
-        if kind == UNSTORABLE and is_top_key(key) and is_enum(value) and self.accept_enum():
+        if kind == UNSTORABLE and is_top_key(key) and is_replaced(value) and self.accept_enum():
             return scalar_of(value)
         # The slow path raises the error, unless the value is a str that it can make storable.
         return self.checker.settle(key, value)
@@ -97,7 +97,7 @@ cdef class ValueCheck:
         cdef int kind = category(value)
         if kind == UNSTORABLE and self.allows_scalar(value):
             return SCALAR
-        return SCALAR if kind == UNSTORABLE and is_enum(value) and self.accept_enum() else kind
+        return SCALAR if kind == UNSTORABLE and is_replaced(value) and self.accept_enum() else kind
 
     @cython.final
     cdef inline bint allows_key(self, object key) except -1:
@@ -251,7 +251,7 @@ def storable_with_enums(value, /, bint surveys=True):
     """
     cdef int kind = category(value)
     if kind != CONTAINER:
-        return kind == SCALAR or is_enum(value) or is_tagged_scalar(value)
+        return kind == SCALAR or is_replaced(value) or is_tagged_scalar(value)
     cdef ValueCheck check = ValueCheck()
     check.takes_enums = check.takes_scalars = True
     check.surveys = surveys
@@ -265,11 +265,8 @@ def storable_key(key, is_inner=True, /):
 
 cdef inline bint is_short_list(object value) except -1:
     """Whether it is a list in any form, and short enough to be copied for each command."""
-    return (type(value) is list or isinstance(value, deque)) and len(value) <= sizes.plain_list_max
-
-
-def _list_of(items):
-    return list_of(items)
+    is_any_list = is_list(Py_TYPE(value)) or isinstance(value, deque)
+    return is_any_list and len(value) <= sizes.plain_list_max
 
 
 cdef bint is_number(str word) except -1:
@@ -293,8 +290,6 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         return str(value)
     if is_scalar(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
         return value
-    if handling_journal is not NULL and type(value) in _plain_kinds and tracking_log(value):
-        return call_plain(value, copied, (other,))
     if left[0] < PY_SSIZE_T_MAX:  # the maximum means that there is no budget
         left[0] -= len(value) if category(value) == CONTAINER else 1
         if left[0] < 0:
@@ -308,14 +303,14 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
                 if is_raw(item) or not is_scalar(item):
                     PyDict_SetItem(copy, <object> key, copy_of(<object> item, left, other))
             return copy
-        if kind != &PyList_Type and kind != &PyTuple_Type:
+        if not is_list(kind) and kind != &PyTuple_Type:
             return copy_of(value._plain(), left, other) if is_program_copy(value) else other(value)
         copy = list(value)
         for at in range(len(copy)):
             item = <PyObject*> PyList_GET_ITEM(copy, at)
             if is_raw(item) or not is_scalar(item):
                 copy[at] = copy_of(<object> item, left, other)
-        return copy if kind == &PyList_Type else tuple(copy)
+        return copy if is_list(kind) else tuple(copy)
     finally:
         Py_LeaveRecursiveCall()
 

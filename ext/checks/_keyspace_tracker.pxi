@@ -101,6 +101,7 @@ cdef class KeyTracker:
     cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.for_program`
+    cdef public bint has_barrier  # handlers get containers behind the journal's barrier
     cdef public bint hides_from_machines  # a machine's write does not see expired keys
     cdef public object store  # says which keys have expired; None unless programs see this one
 
@@ -214,22 +215,22 @@ cdef class KeyTracker:
         # A built-in command declares its keys, and `_commands.gate` checks them beforehand.
         cdef bint was_on = self.guard.switch(False)
         scope = self.guard.swap_scope(None)
-        self.journal.pause()
+        self.journal.commands += 1
         try:
             return self.calls.perform(words)
         finally:
-            self.journal.resume()
+            self.journal.commands -= 1
             self.guard.swap_scope(scope)
             self.guard.switch(was_on)
             self.leave(outer)
 
-    def has_lent(self, key, /):
+    def has_handed_out(self, key, /):
         """Whether the running handler has fetched or assigned the container at this key."""
         if not self.journal.has_handler:
             return key in self.stored.fetched or key in self.stored.placed
         if self.fetched is not None and key in self.fetched:
             return True
-        return self.written is not None and self.journal.is_lent(self.written.get(key))
+        return self.written is not None and self.journal.is_held(self.written.get(key))
 
     cdef void exchange_notes(self, KeyTracker other) noexcept:
         self.fetched, other.fetched = other.fetched, self.fetched
@@ -317,7 +318,6 @@ cdef class KeyTracker:
         spared = self.notes.unsettled_deadlines or ()
         cdef Runner outer = self.enter(BUILT_IN_CODE)  # that is no change by the handler
         scope = self.guard.swap_scope(None)
-        self.journal.pause()
         try:
             if key is _nothing:
                 self.notes.expiring.catch_up(spared)
@@ -325,7 +325,6 @@ cdef class KeyTracker:
                 self.notes.expiring.remove_if_due(key)
         finally:
             self.guard.swap_scope(scope)
-            self.journal.resume()
             self.leave(outer)
         return 0
 
@@ -347,6 +346,17 @@ cdef class KeyTracker:
         if self.is_other_thread():
             return True
         return self.owner != 0 and not self.is_applying and self.is_in_programs()
+
+    cdef inline bint runs_command(self) noexcept:
+        """Whether the caller is certainly one of our own commands."""
+        if self.runner != BUILT_IN_CODE:
+            return False
+        return self.owner == 0 or (self.is_applying and not self.is_other_thread())
+
+    cdef bint runs_program(self) except -1:
+        """Whether it is certainly the program's code."""
+        cdef Runner runner = self.runner_here()
+        return self.is_outside() if runner == BUILT_IN_CODE else runner != CALL_IN_READ
 
     # Before a change
 

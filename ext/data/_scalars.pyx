@@ -12,7 +12,7 @@ A snapshot holds each as a tag and a text, so we call them *tagged scalars*:
 
 One node keeps the handler's object, while another restarts and decodes that text. No later handler
 may be able to tell the two apart. So subclasses do not count, and neither does a time whose zone we
-cannot rebuild, such as one of pytz.
+cannot rebuild, such as one of pydantic or pytz. All nodes store that with its offset instead.
 """
 
 # As C variables, these names are safe from freezegun, which replaces them in every module.
@@ -29,7 +29,12 @@ from pyraft_fast.protocol._zoned_times import FOLDED, MissingZone, read_zoned, z
 
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 
-from pyraft_fast._native._entry_level cimport JSON_VALUES, TAGGED_SCALARS, entry_allows
+from pyraft_fast._native._entry_level cimport (
+    JSON_VALUES,
+    STORED_LIKE_WORDS,
+    TAGGED_SCALARS,
+    entry_allows,
+)
 
 cdef extern from "escaped_utf8.h":
     bint escaped_survives(object text)
@@ -80,6 +85,17 @@ cdef bint can_rebuild(object zone) except -1:
     if type(zone) is ZoneInfo or type(zone) is MissingZone:
         return bool(zone.key)  # one that was read from a file has none
     return zone is None or type(zone) is timezone
+
+
+cpdef bint has_foreign_zone(value) except -1:
+    """Whether it is a time that only `with_fixed_zone` makes a tagged scalar."""
+    if type(value) is not datetime or can_rebuild(value.tzinfo):
+        return False
+    return entry_allows(STORED_LIKE_WORDS) and value.utcoffset() is not None
+
+
+cpdef object with_fixed_zone(value):
+    return value.replace(tzinfo=timezone(value.utcoffset()), fold=0)
 
 
 cpdef str scalar_text(value):

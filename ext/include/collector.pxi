@@ -12,6 +12,7 @@ cdef enum:
 
 cdef inline int hide_from_collector(object part) except -1:
     """Call this for a part of a stored value that nothing else refers to."""
-    if type(part) is list or (type(part) is dict and len(<dict> part) <= HIDDEN_DICT_ENTRIES_MAX):
+    cdef bint is_record = type(part) is dict and len(<dict> part) <= HIDDEN_DICT_ENTRIES_MAX
+    if is_record or isinstance(part, list):
         PyObject_GC_UnTrack(<void*> part)
     return 0

@@ -7,9 +7,7 @@ cdef struct Thresholds:
     Py_ssize_t freed_values_max
     Py_ssize_t growing_positions_min
     Py_ssize_t idle_long_list_min
-    Py_ssize_t lent_whole_max
     Py_ssize_t long_list_min
-    Py_ssize_t open_loans_max
     Py_ssize_t packed_cost_max
     Py_ssize_t patched_string_bytes_min
     Py_ssize_t plain_list_max

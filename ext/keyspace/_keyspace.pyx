@@ -10,29 +10,35 @@ can easily make nodes differ:
     node.data["a"] = time.time()        # another value on each node
 
 `Keyspace` is a dict that refuses the first two, makes a copy for the third, and hashes all changes
-into a *digest*, by which the nodes notice the fourth. It cannot see a change inside a stored list
-or dict, a *container*. So it notes which containers a command *fetches*, and examines those when
-the command ends. It also saves memory, and avoids long pauses when large dicts grow or are freed.
+into a *digest*, by which the nodes notice the fourth. A change inside a stored list or dict, a
+*container*, passes a *barrier*, and is examined when the command ends. The keyspace also saves
+memory, and avoids long pauses when large dicts grow or are freed.
 
 The parts
 ---------
-Three folders are included here. They form one extension, so that the checks, which run for every
+Four folders are included here. They form one extension, so that the checks, which run for every
 key, can inline the dict's functions. `tests/repo/test_layers.py` checks which may use which.
 
-`ext/keyspace` is the dict, `PackedDict`. It uses nothing from the other two.
+`ext/keyspace` is the dict, `PackedDict`. It uses nothing from the others.
 
-    kinds of values          values, survey
+    kinds of values          values, stored_list, survey
     saving memory            dict, packed, texts, views, strings, raw
     avoiding pauses          growing, growth, freeing
 
 `ext/checks` has its subclass `Keyspace`, and the checks on handlers. Start with the tracker.
 
     who may change what      tracker, data, deadlines, guard, reading, copies
-    all or nothing           transaction, journal, logs, records, tracked, detours, heaps
-    checking write handlers  review, notes, storable, enums
+    checking write handlers  notes, storable, enums
     comparing nodes          digest, changes, outcome, depth
     the time of a command    moments
     WATCH, blocked clients   listeners
+
+`ext/journal` makes a handler or script all or nothing. Start with the journal.
+
+    undoing changes          journal, logs, transaction
+    hearing of them          barrier, lists, heaps, audit
+    knowing where they are   homes, adoption
+    checking them            review
 
 `ext/legacy` checks write handlers below level 12, which have no journal, and the values that those
 have left behind. The checks call it in a few places.
@@ -115,6 +121,7 @@ from libc.limits cimport LLONG_MAX
 from libc.string cimport memcpy, memmove, memset, strlen
 
 from pyraft_fast._native._deadlines cimport DeadlineTable
+from pyraft_fast._native._entry_level cimport STORED_LIKE_WORDS, entry_allows
 from pyraft_fast._native._raw_text cimport (
     NO_DEPTH,
     RAW_BYTES_MIN,
@@ -124,16 +131,24 @@ from pyraft_fast._native._raw_text cimport (
     raw_counter,
     raw_text_in,
 )
-from pyraft_fast._native._scalars cimport encode_scalar, is_tagged_scalar, scalar_text
+from pyraft_fast._native._scalars cimport (
+    encode_scalar,
+    has_foreign_zone,
+    is_tagged_scalar,
+    scalar_text,
+    with_fixed_zone,
+)
 
 cdef extern from "pythread.h":
     unsigned long PyThread_get_thread_ident() nogil
 
 ctypedef unsigned long long u64
 
+include "limits.pxi"
 include "thresholds.pxi"
 
 # The dict. Each file uses only those before it.
+include "_keyspace_stored_list.pxi"
 include "_keyspace_values.pxi"
 include "_keyspace_survey.pxi"
 include "_keyspace_texts.pxi"
@@ -167,15 +182,19 @@ include "_keyspace_copies.pxi"
 include "_keyspace_deadlines.pxi"
 include "_keyspace_moments.pxi"
 include "_keyspace_outcome.pxi"
+include "_keyspace_data.pxi"
+
+# The journal
+include "_keyspace_homes.pxi"
 include "_keyspace_logs.pxi"
-include "_keyspace_records.pxi"
-include "_keyspace_tracked.pxi"
+include "_keyspace_adoption.pxi"
+include "_keyspace_barrier.pxi"
+include "_keyspace_lists.pxi"
 include "_keyspace_heaps.pxi"
+include "_keyspace_audit.pxi"
 include "_keyspace_review.pxi"
 include "_keyspace_journal.pxi"
-include "_keyspace_detours.pxi"
 include "_keyspace_transaction.pxi"
-include "_keyspace_data.pxi"
 
 # The checks below level 12
 include "_keyspace_old_notes.pxi"

@@ -242,7 +242,7 @@ cdef bint can_pack(PyObject* value, int depth, Py_ssize_t* cost) except -1:
     if is_raw(value):
         cost[0] -= (<RawText> value).size
         return cost[0] >= 0
-    if kind == &PyDict_Type or kind == &PyList_Type:
+    if kind == &PyDict_Type or is_list(kind):
         return (
             depth < NESTED_PACKED_MAX and refs_of(value) == 1 and can_pack_all(value, depth, cost)
         )

@@ -66,7 +66,7 @@ cdef Py_ssize_t decode_container(object value) except -1:
     cdef Py_ssize_t count = 0
     if PyDict_Check(value):
         return decode_fields(value)
-    if type(value) is list or form == FORM_DEQUE or form == FORM_BLOCKS:
+    if is_list(Py_TYPE(value)) or form == FORM_DEQUE or form == FORM_BLOCKS:
         count = decode_elements(value)
     if form == FORM_BLOCKS:
         count += decode_elements(value.middle.front)
@@ -87,10 +87,10 @@ cdef Py_ssize_t decode_fields(object fields) except -1:
 
 cdef Py_ssize_t decode_elements(object items) except -1:
     cdef Py_ssize_t at = 0
-    cdef bint is_list = PyList_Check(items)
-    for item in items if is_list else _deque_iter(items):
-        if type(item) is RawText and is_list:
-            items[at] = counted_str(item)
+    cdef bint is_array = PyList_Check(items)
+    for item in items if is_array else _deque_iter(items):
+        if type(item) is RawText and is_array:
+            set_element(items, at, counted_str(item))
         elif type(item) is RawText:
             _deque_set(items, at, counted_str(item))
         at += 1

@@ -10,7 +10,6 @@ from cpython.buffer cimport PyBuffer_FillInfo
 
 cdef extern from "Python.h":
     void* PyObject_Realloc(void* block, size_t size)
-    void add_ref "Py_INCREF"(PyObject* value)
     void drop_ref "Py_DECREF"(PyObject* value)
 
 cdef enum:

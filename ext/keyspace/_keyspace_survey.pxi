@@ -102,7 +102,7 @@ cdef inline int survey_item(
         found.has_shared |= has_others
         if may_enter(found, entry_count(item), depth + 1):
             survey_entries(item, depth + 1, found)
-    elif kind == &PyList_Type:
+    elif is_list(kind):
         found.has_shared |= has_others
         if may_enter(found, item_count(item), depth + 1):
             survey_items(item, 1, depth + 1, found)

@@ -12,7 +12,7 @@ from enum import Enum
 
 cdef extern from "Python.h":
     PyTypeObject PyUnicode_Type, PyLong_Type, PyFloat_Type, PyBytes_Type
-    PyTypeObject PyDict_Type, PyList_Type, PyTuple_Type
+    PyTypeObject PyDict_Type, PyTuple_Type
     PyTypeObject* kind_of "Py_TYPE"(PyObject* value)
     void* PyType_GetSlot(PyTypeObject* kind, int slot)
 
@@ -60,7 +60,7 @@ def register(kind, int form, /):
 
 cdef inline int form_of(object value) except -1:
     """The form in which a value's type is registered, or NO_FORM."""
-    if type(value) is dict or type(value) is list:
+    if type(value) is dict or is_list(Py_TYPE(value)):
         return NO_FORM
     return _forms.get(type(value), NO_FORM)
 
@@ -89,7 +89,7 @@ cdef int category(object value) except -1:
     cdef int overflow = 0
     if kind == &PyUnicode_Type:
         return SCALAR if round_trips(value) else UNSTORABLE
-    if kind == &PyDict_Type or kind == &PyList_Type or kind == &PyTuple_Type:
+    if kind == &PyDict_Type or is_list(kind) or kind == &PyTuple_Type:
         return CONTAINER
     if kind == &PyFloat_Type or kind == &PyBytes_Type or value is None:
         return SCALAR
@@ -138,8 +138,16 @@ cdef bint is_tagged_key(object key, int depth=0) except -1:
     return is_key(key) or (is_tagged_scalar(key) and key == key)
 
 
-cdef object scalar_of(object member):
-    return str.__str__(member) if PyUnicode_Check(member) else int.__int__(member)
+cdef object scalar_of(object value):
+    """What is stored for a value that `is_replaced`."""
+    if PyUnicode_Check(value):
+        return str.__str__(value)
+    return int.__int__(value) if PyLong_Check(value) else with_fixed_zone(value)
+
+
+cdef inline bint is_replaced(object value) except -1:
+    """Whether it is stored as a simpler value that equals it."""
+    return is_enum(value) or has_foreign_zone(value)
 
 
 cdef bint is_enum(object value) except -1:
@@ -161,7 +169,7 @@ def enum_value(value, /):
 cdef object plain_key(object key):
     """A dict's key with values in place of members. It is the same object if it has none."""
     if type(key) is not tuple:
-        return scalar_of(key) if is_enum(key) else key
+        return scalar_of(key) if is_replaced(key) else key
     cdef bint has_changed = False
     cdef list parts = []
     for part in <tuple> key:
@@ -184,7 +192,7 @@ cdef list list_of(object items):
 cdef object contents_of(object value):
     """Return the contents of a container as a dict, list or tuple, and a long list as it is."""
     cdef PyTypeObject* kind = Py_TYPE(value)
-    if kind == &PyDict_Type or kind == &PyList_Type or kind == &PyTuple_Type:
+    if kind == &PyDict_Type or is_list(kind) or kind == &PyTuple_Type:
         return value
     form = _forms[type(value)]
     if form == FORM_DEQUE:

@@ -41,7 +41,7 @@ from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from libc.string cimport memchr, memcpy, memmove
 
 from pyraft_fast._native._raw_text cimport RAW_BYTES_MIN, RawText, ValueFilter, long_word
-from pyraft_fast._native._scalars cimport is_tagged_scalar, scalar_text
+from pyraft_fast._native._scalars cimport has_foreign_zone, is_tagged_scalar, scalar_text
 
 include "limits.pxi"
 

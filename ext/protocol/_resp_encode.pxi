@@ -359,7 +359,7 @@ cdef int put_container(Out* out, object value, int depth) except -1:
         return put_tuple(out, 42, tuple(value), depth)
     if isinstance(value, Decimal):
         return put_text(out, str(value))
-    if is_tagged_scalar(value):
+    if is_tagged_scalar(value) or has_foreign_zone(value):
         return put_text(out, scalar_text(value))
     if hasattr(value, "json") and not isinstance(value, type):
         return put_json(out, value)

@@ -9,6 +9,7 @@ cdef struct Field:
     bint is_tagged  # an int of mypyc: twice a small number, or the address of a large one plus 1
 
 cdef struct Layouts:
+    PyTypeObject* stored_list_kind
     PyTypeObject* list_kind
     PyTypeObject* long_list_kind
     PyTypeObject* set_kind
@@ -32,8 +33,8 @@ cdef PyTypeObject* deque_kind = <PyTypeObject*> <PyObject*> deque
 
 
 def learn_layouts(
-    *, short_list, long_list, members, sorted_set, expiring_hash, tree, stream, group, consumer,
-    delivery,
+    *, stored_list_kind, short_list, long_list, members, sorted_set, expiring_hash, tree, stream,
+    group, consumer, delivery,
 ):
     """Learn our types from a new sample of each, which is spoiled.
 
@@ -42,6 +43,7 @@ def learn_layouts(
     global layouts
     cdef Layouts found
     check_deque_order(short_list)
+    found.stored_list_kind = <PyTypeObject*> stored_list_kind
     found.list_kind = Py_TYPE(short_list)
     found.long_list_kind = Py_TYPE(long_list)
     found.middle = locate(long_list, "middle")
@@ -176,6 +178,10 @@ cdef int visit_array(PyObject* items, Visitor visit, void* context) except -1:
             return 1
         at += 1
     return 0
+
+
+cdef inline bint is_plain_list(PyObject* value) noexcept:
+    return kind_of(value) == &PyList_Type or kind_of(value) == layouts.stored_list_kind
 
 
 cdef inline bint is_redis_list(PyObject* value) noexcept:

@@ -66,7 +66,7 @@ cdef int tag_scalar(object scalar, Tagging* tagging) except -1:
 
 cdef int tag_container(PyObject* value, Tagging* tagging) except -1:
     cdef PyTypeObject* kind = kind_of(value)
-    if kind == &PyList_Type:
+    if is_plain_list(value):
         return tag_array(value, TAG_PLAIN_LIST, tagging)
     if kind == &PyTuple_Type:
         return tag_array(value, TAG_TUPLE, tagging)

@@ -70,7 +70,7 @@ cdef bint is_plain(PyObject* value, int depth) noexcept:
         return False
     if kind_of(value) == &PyDict_Type:
         return has_plain_entries(value, depth)
-    if kind_of(value) != &PyList_Type:
+    if not is_plain_list(value):
         return False
     for at in range(size_of(value)):
         if not is_plain(item_at(value, at), depth + 1):
@@ -139,7 +139,7 @@ cdef int write_plain(PyObject* value, void* context) except -1:
     cdef PyObject* key
     cdef PyObject* entry
     cdef Py_ssize_t place = 0
-    if kind_of(value) == &PyList_Type:
+    if is_plain_list(value):
         write_array_head(writer, size_of(value))
         return visit_array(value, write_plain, writer)
     if kind_of(value) != &PyDict_Type and kind_of(value) != layouts.tree_kind:

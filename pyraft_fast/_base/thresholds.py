@@ -33,8 +33,6 @@ class ReplicatedThresholds:
     plain_list_max = 10_000  # elements; a longer list is not converted from a deque to a `list`
     walked_keys_max = 4096  # with more, `items()` does not record every key in advance
 
-    lent_whole_max = 64  # entries; the journal saves the parts of a larger container on demand
-
     # How its containers are checked below level 12; see `_keyspace_writing.pxi`.
     visited_entries_max = 8  # with more, the quick check descends only into some
     saved_entries_max = 64  # with more, only some old entries are saved for an undo
@@ -72,9 +70,8 @@ class Thresholds(ReplicatedThresholds):
     freed_values_max = 1024  # a larger value is freed in steps
 
     # Commands.
-    read_copy_values_max = 256  # outside a write, a larger value is copied part by part
+    read_copy_values_max = 1024  # for a thread, a larger value is copied part by part
     shallow_copy_entries_max = 1024  # and the copy of a larger dict begins without its entries
-    open_loans_max = 4  # the records of a large container that a loop may hold at little cost
     lrem_moves_per_element_max = 16  # beyond that, LREM rebuilds the list
     random_rank_share = 100  # to draw more than one member in so many, ZRANDMEMBER lists all
     geo_nearest_share = 100  # to find more than one place in so many, a search scans them all

@@ -26,8 +26,8 @@ class DataView:
     elements has the methods of a list, but `isinstance` and `json` need `list(value)`. An encoder
     that is written in C, such as msgspec, needs `dict(node.data)`.
 
-    Outside a write, expired keys are hidden, and you get copies of the values. Those of threads
-    and callbacks are read-only; `copy.deepcopy` makes a plain one, which any encoder can read. The
+    Outside a write, expired keys are hidden. Threads and callbacks get read-only copies of the
+    values; `copy.deepcopy` makes a plain one, which msgspec and pydantic can read at any size. The
     copy of a large value reads each part when you use it, so hold `node.data_lock` if its parts
     must be of the same moment.
 

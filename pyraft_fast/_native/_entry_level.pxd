@@ -6,6 +6,7 @@ cdef enum:  # as in _store/rules.py
     LIVE_ITERATORS = 10
     JSON_VALUES = 11
     INNER_BOOLEANS = 12
+    STORED_LIKE_WORDS = 13
 
 cpdef begin_entry(int level)
 cpdef end_entry()

@@ -5,6 +5,7 @@ from pyraft_fast._native._deadlines import DeadlineTable
 
 def learn_layouts(
     *,
+    stored_list_kind: type,
     short_list: object,
     long_list: object,
     members: object,

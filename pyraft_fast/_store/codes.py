@@ -27,7 +27,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._elements import has_only
 from pyraft_fast._native._entry import ENCODED_ELEMENTS, Packed, unpacked
 from pyraft_fast._native._entry_level import entry_allows
-from pyraft_fast._native._keyspace import enum_value
+from pyraft_fast._native._keyspace import StoredList, enum_value
 from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
 from pyraft_fast._native._scalars import decode_scalar, encode_scalar, needs_tag
 from pyraft_fast._native._snapshot import learn_layouts
@@ -83,6 +83,7 @@ _LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM, _EXP
 # memory. If it cannot find them, snapshots fall back on `freeze`, which takes more memory.
 with suppress(LookupError):
     learn_layouts(
+        stored_list_kind=StoredList,
         short_list=RedisList(),
         long_list=LongList(),
         members=RedisSet(),
@@ -101,11 +102,11 @@ def is_plain(value: Any, depth: int = 0) -> bool:
     kind = type(value)
     if kind in _LEAVES:
         return not needs_tag(value)  # as an int of more than 64 bits does
-    if kind is not list and kind is not dict:
+    if kind not in (dict, list):  # a `StoredList` equals `list`
         return enum_value(value) is not None
     if depth >= _PLAIN_NESTING_MAX:
         return False
-    if kind is list:
+    if kind is not dict:
         return all(
             (type(item) is str and item.isascii()) or is_plain(item, depth + 1) for item in value
         )

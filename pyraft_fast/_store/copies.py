@@ -16,6 +16,7 @@ from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import Encoded
+from pyraft_fast.protocol.replies import NIL_ARRAY
 
 # Values of these types need no copy. The last three wrap data that are already encoded.
 FIXED: Final = frozenset(
@@ -73,6 +74,22 @@ def copy_other(value: Any) -> Any:
     return _VIEWS[kind](value) if kind in _VIEWS else value
 
 
+def detach_other(value: Any) -> Any:
+    """Like `copy_other`, for a read handler's answer, in which any object may hold stored data.
+
+    An exception is not replaced, since it may be on its way up the stack.
+    """
+    if isinstance(value, BaseException):
+        value.args = _keyspace.copied(value.args, detach_other)
+        vars(value).update(_keyspace.copied(vars(value), detach_other))
+        return value
+    if type(value) in FIXED or value is NIL_ARRAY or isinstance(value, (str, bytes)):
+        return value
+    if type(value) in _VIEWS or isinstance(value, (RedisSet, SortedSet, Stream)):
+        return copy_other(value)
+    return copy.deepcopy(value)
+
+
 # A view such as `d.keys()` would show later changes to its dict, so it becomes a view of a copy.
 _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {
     type({}.keys()): lambda names: dict.fromkeys(names).keys(),
@@ -83,8 +100,5 @@ _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {
     _keyspace.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
     _keyspace.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
 }
-# The same for a large dict that a write handler has fetched.
-_VIEWS[_keyspace.TrackedValues] = _VIEWS[_keyspace.LiveValues]
-_VIEWS[_keyspace.TrackedItems] = _VIEWS[_keyspace.LiveItems]
 
 _keyspace.copy_with(copy_other)

@@ -1,18 +1,19 @@
 """The slow paths of the compiled wrapper around a write handler, which mostly word its errors.
 
-The wrapper finds the problem (`ext/checks/_keyspace_transaction.pxi`). If one of these errors
+The wrapper finds the problem (`ext/journal/_keyspace_transaction.pxi`). If one of these errors
 leaves the handler, the journal undoes its write.
 """
 
 from typing import Any, NoReturn
 
+from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB
 from pyraft_fast._native._keyspace import storable_key, storable_with_enums
 from pyraft_fast._store.copies import copy_other
 from pyraft_fast._store.full_checks import name_of
 from pyraft_fast._store.mistakes import ASSIGNED_HASH, DROPPED_EXPIRY, KEPT_FIELD_EXPIRY, KEY_TYPE
 from pyraft_fast._store.store import Key, Store
 from pyraft_fast._store.types import ExpiringHash
-from pyraft_fast._store.unstorable import fault_of, kind_of_key
+from pyraft_fast._store.unstorable import SHOWN_MAX, fault_of, kind_of_key
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import SURELY_NOT, RaftException
 
@@ -65,6 +66,12 @@ class HandlerChecker:
 
     def refuse_value(self, key: object, value: object) -> NoReturn:
         raise TypeError(fault_of(key, value, self._is_storable)) from None
+
+    def refuse_length(self, key: object) -> NoReturn:
+        raise TypeError(
+            f"key {key!r:.{SHOWN_MAX}}: a string of more than {BULK_BYTES_MAX // MIB} MiB cannot "
+            "be stored; split it"
+        )
 
     def refuse_key(self, key: object) -> NoReturn:
         raise TypeError(KEY_TYPE.format(key))

@@ -204,12 +204,11 @@ INNER_BOOLEANS: Final = 12  # in RESP3, True inside a list or dict is a boolean,
 # `Queue.done` records the gap that a cancelled job leaves, and does not requeue the jobs before it.
 CANCELLED_RANGES: Final = 13
 NAMED_BIT_LIMIT: Final = 13  # the error for a bit beyond our longest string names the last offset
-FORGOTTEN_NAMES: Final = (
-    13  # `Config` can forget removed names, and refuses watchers that miss them
-)
-DEEP_REPAIRS: Final = (
-    13  # a repair keeps the parts of an inner record or dict that it does not name
-)
+FORGOTTEN_NAMES: Final = 13  # `Config` can forget removed names, and refuses watchers that miss any
+DEEP_REPAIRS: Final = 13  # a repair keeps the unnamed parts of an inner record or dict
 # A plain handler's outcome is the digest of its net changes. We cannot compute the outcomes of
 # earlier levels, and so neither record nor compare them (`_server.digests.old_levels`).
 HANDLER_OUTCOMES: Final = 13
+# A handler cannot store a string that is too long for a command. It can store a time in any zone
+# that has an offset.
+STORED_LIKE_WORDS: Final = 13

@@ -152,7 +152,6 @@ class Store:
         "script_run",
         "scripts",
         "shift_ms",
-        "spliced_lists",
         "tracker",
         "ttl",
         "version",
@@ -163,8 +162,6 @@ class Store:
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
         self.number = number
         self.journal: _keyspace.Journal = _keyspace.Journal() if main is None else main.journal
-        # List commands tell the journal of their changes only while this is not empty.
-        self.spliced_lists: dict[int, Any] = self.journal.spliced_lists
         self.tracker = _keyspace.KeyTracker(self.journal)
         # Collects the digests of the handlers and scripts in the current entry.
         self.outcome: _keyspace.Outcome = _keyspace.Outcome() if main is None else main.outcome
@@ -282,6 +279,7 @@ class Store:
         self.tracker.stored.tracks_holds = level >= rules.HELD_CONTAINERS
         if isinstance(self.number, int):
             self.tracker.has_plain_lists = self.behaviour.has_plain_lists
+            self.tracker.has_barrier = level >= rules.JOURNAL
             self.tracker.hides_from_machines = level >= rules.HIDDEN_FROM_MACHINES
         self._digests_updates: bool = self.behaviour.digests_updates  # read by most writes
 
@@ -317,14 +315,20 @@ class Store:
         journal = self.journal
         journal.undo()
         main = self.databases.enter(0)
+        if journal.has_moved_keys:
+            self.forget_scans()
         for store in [main, *main._others]:
-            if journal.has_moved_keys:
-                store.scans.clear()
             for key in journal.expiring_hashes:
                 if store.data.kind(key) is ExpiringHash:
                     store.fields.schedule(key, store.data.get_unpacked(key))
             if store._may_have_due_at(main.now_ms, main.wall_ms):  # the run may have removed those
                 store.mark_behind()
+
+    def forget_scans(self) -> None:
+        """Drop the indexes of scans in all stores, since an undo has moved keys within a dict."""
+        main = self.databases.enter(0)
+        for store in [main, *main._others]:
+            store.scans.clear()
 
     def mark_behind(self) -> None:
         """Note that expired keys may remain after the start of this entry.
@@ -811,7 +815,8 @@ class Store:
     def load_thawed(self, key: Key, value: object, deadline: int | None) -> None:
         """Like `load_item`, for a value that `thaw` has already built from its snapshot form."""
         if type(value) is ExpiringHash:
-            self.data.keep(key, value)  # inside a program's handler, assigning makes a plain dict
+            # Inside a program's handler, assigning makes a plain dict.
+            self.data.keep(key, value, False)
             self.fields.schedule(key, value)
         else:
             self.data[key] = value

@@ -63,6 +63,8 @@ def kind_of(value: Any) -> str:
         return "an int of more than 64 bits"
     # `entry_allows` tests the level of the entry being applied. Where that allows datetimes, only
     # the time zone can be at fault.
+    if kind is datetime and entry_allows(rules.STORED_LIKE_WORDS):
+        return "a datetime whose tzinfo has no offset"
     if kind is datetime and entry_allows(rules.TAGGED_SCALARS):
         return "a datetime whose tzinfo is neither a datetime.timezone nor a named ZoneInfo"
     if kind is str:

@@ -296,6 +296,7 @@ class InProcessReplica(NodeService):
         self.applier.trace_with(Tracer(node.store, recorder))
         driver.report_failures_with(history.failure)
         self.front.dispatch_table.wrap_read = partial(history.wrap_read, loop)
+        node.store.journal.begin_audits()
 
         # A real node refuses to replay a log through changed code. But a test may well patch a
         # variable that a handler reads.

@@ -69,15 +69,10 @@ INTERNALS = {
             "_system.pyx": "a client's output buffer keeps its memory between replies",
         },
     ),
-    "the C functions behind heapq, methods and converters": Internal(
+    "the C functions behind heapq": Internal(
         r"->(m_ml|d_method)",
-        at_import("divert_functions"),
-        {"_keyspace.pyx": "a handler that changes one of 100,000 records copies no other"},
-    ),
-    "changing the type of a list or dict": Internal(
-        r"\bPy_SET_TYPE\(value",
-        at_import("divert_functions"),  # it makes the first such types, and compares the layouts
-        {"_keyspace.pyx": "the journal saves only the parts that a handler reaches"},
+        r"if not add_detour\(",  # only for a program whose handlers use them
+        {"_keyspace.pyx": "a handler that pushes onto a heap of 100,000 jobs copies none"},
     ),
     "the recursion counters of a thread": Internal(
         r"recursion_remaining",

@@ -296,7 +296,8 @@ def test_each_file_of_the_keyspaces_dict_uses_only_those_before_it() -> None:
 
 def test_the_checks_on_handlers_meet_old_levels_in_few_places() -> None:
     old = {name for path in ROOT.glob("ext/legacy/*") for name in cython_names(path)[0]}
-    used = {path.stem: cython_names(path)[1] & old for path in ROOT.glob("ext/checks/*.pxi")}
+    paths = [*ROOT.glob("ext/checks/*.pxi"), *ROOT.glob("ext/journal/*.pxi")]
+    used = {path.stem: cython_names(path)[1] & old for path in paths}
     assert {name: names for name, names in used.items() if names} == {
         "_keyspace_data": {"assign_for_old_handler"},
         "_keyspace_tracker": {"OldNotes", "StoredContainers"},

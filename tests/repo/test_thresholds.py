@@ -26,7 +26,6 @@ def test_old_logs_keep_the_values_that_wrote_them():
     assert {name: SHIPPED[name] for name in REPLICATED} == {
         "digested_keys_max": 1024,
         "expired_keys_max": 1000,
-        "lent_whole_max": 64,
         "first_batch_number": 1,
         "migrated_items_max": 2000,
         "plain_list_max": 10_000,

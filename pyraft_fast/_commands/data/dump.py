@@ -74,7 +74,7 @@ def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
             return HASH, dict(zip(map(shown, plain), map(shown, plain.values()), strict=True))
         if code == codes.EXPIRING_HASH:
             return HASH, _expiring_fields(plain, shift_ms)
-        if code in (codes.LIST, codes.SET) or (type(plain) is list and code == codes.PLAIN):
+        if code in (codes.LIST, codes.SET) or (isinstance(plain, list) and code == codes.PLAIN):
             return SET if code == codes.SET else LIST, list(map(shown, plain))
         if code == codes.PLAIN:
             return STRING, shown(plain)
@@ -331,7 +331,6 @@ def _continued(store: Store, value: Any, piece: TypedValue) -> object:
     if kind is None or kind != collection_kind(value):
         raise CommandError("the payload continues a collection that this key does not hold")
     if kind == LIST:
-        store.journal.note_splice(value, len(value), 0, piece.value)
         value.extend(piece.value)
     else:
         value.update(piece.value)

@@ -11,11 +11,10 @@ Neither happens to a list that the running handler holds, or its variable would 
 
 So every command here also works on a plain list, at the cost that Python has for the same change.
 
-In a handler or script, the journal must hear of each change before it is made. `spliced_lists` is
-the quick test for that.
+In a handler or script, the journal hears of each change through the list's own methods. So a list
+must keep the type `Any` here, or mypyc would change it directly.
 """
 
-from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -26,7 +25,7 @@ from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved, of_ranks
 from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._native._elements import places_of
-from pyraft_fast._native._keyspace import PackedList
+from pyraft_fast._native._keyspace import PackedList, StoredList
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Key, Store
@@ -49,11 +48,17 @@ COMMANDS: Final = Commands("list")
 
 Pop = Callable[[Any, int], list[Any]]  # pop(value, count) returns the removed elements
 
-_pop = deque.pop
+_pop: Final[Any] = RedisList.pop_tail
 # mypyc looks an imported name up at each use.
 _REDIS_LIST: Final[type] = RedisList
 _LONG_LIST: Final[type] = LongList
 _PACKED_LIST: Final[type] = PackedList
+_STORED_LIST: Final[type] = StoredList
+
+
+def _is_plain(value: Any) -> bool:
+    kind = type(value)
+    return kind is _STORED_LIST or kind is list
 
 
 def _list(value: Any) -> Any:
@@ -71,7 +76,7 @@ def _quick(store: Store, key: Key, value: Any) -> Any:
     is_deque = type(value) is _REDIS_LIST or type(value) is _LONG_LIST
     if is_deque or value is None:
         return value
-    if type(value) is list and not store.tracker.holds(value):
+    if _is_plain(value) and not store.tracker.holds(value):
         value = RedisList(value)
         store.data.keep(key, value)
         return value
@@ -82,7 +87,7 @@ def _length_after_push(store: Store, key: Key, value: Any) -> int:
     """Return a list's length, and pack its middle if it has become long."""
     length = len(value)
     is_long = type(value) is _REDIS_LIST and length >= thresholds.long_list_min
-    if is_long and not store.tracker.holds(value) and not store.journal.is_lent(value):
+    if is_long and not store.tracker.holds(value) and not store.journal.is_held(value):
         store.data.reshape(key, LongList(value))
     return length
 
@@ -102,21 +107,14 @@ def _made(store: Store, words: Words) -> Any:
     return value
 
 
-def note_pop(store: Store, value: Any, count: int, left: bool) -> None:
-    """Tell the journal that up to `count` elements are about to leave one end of a list."""
-    size = len(value)
-    count = min(count, size)
-    store.journal.note_splice(value, 0 if left else size - count, count, ())
-
-
 def _first(value: Any) -> Any:
     """Remove and return the first element."""
-    return value.pop(0) if type(value) is list else value.popleft()
+    return value.pop(0) if _is_plain(value) else value.popleft()
 
 
 def pop_left(value: Any, count: int) -> list[object]:
     """Remove and return up to `count` elements from the front."""
-    if type(value) is not list:
+    if not _is_plain(value):
         return [value.popleft() for _ in range(min(count, len(value)))]
     elements = value[:count]
     del value[:count]
@@ -141,11 +139,9 @@ def pop_first(
             continue
         if not isinstance(value, kind):
             raise WrongType
-        if type(value) is list:
+        if _is_plain(value):
             value = _quick(store, key, value)
         if value:
-            if store.spliced_lists:
-                note_pop(store, value, count, pop is pop_left)
             found = pop(value, count)
             if not value:
                 store.delete(key)
@@ -155,7 +151,7 @@ def pop_first(
 
 def _last(value: Any) -> Any:
     """Remove and return the last element."""
-    return _pop(value) if type(value) is RedisList else value.pop()
+    return _pop(value) if type(value) is _REDIS_LIST else value.pop()
 
 
 @COMMANDS.write(
@@ -172,11 +168,9 @@ def do_lpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
     value = _made(store, words)
-    if store.spliced_lists:
-        store.journal.note_splice(value, 0, 0, words[:1:-1])
     if type(value) is LongList and len(words) == 3:
         return value.push_first(words[2])
-    if type(value) is list:
+    if _is_plain(value):
         value[:0] = reversed(words[2:])
     elif len(words) == 3:
         value.appendleft(words[2])
@@ -199,8 +193,6 @@ def do_rpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
     value = _made(store, words)
-    if store.spliced_lists:
-        store.journal.note_splice(value, len(value), 0, words[2:])
     if type(value) is LongList and len(words) == 3:
         return value.push_last(words[2])
     if len(words) == 3:
@@ -262,8 +254,6 @@ def do_lpop(context: Context, words: Words) -> object:
     value = _editable(store, key)
     if not value:  # it is empty if a handler removed the last element itself
         return None
-    if store.spliced_lists:
-        note_pop(store, value, 1, True)
     element = _first(value)
     if not value:
         store.delete(key)
@@ -292,8 +282,6 @@ def do_rpop(context: Context, words: Words) -> object:
     value = _editable(store, key)
     if not value:
         return None
-    if store.spliced_lists:
-        note_pop(store, value, 1, False)
     element = _last(value)
     if not value:
         store.delete(key)
@@ -307,8 +295,6 @@ def _pop_many(store: Store, words: Words, left: bool) -> list[object] | NilArray
     value = _editable(store, words[1])
     if not value:
         return NIL_ARRAY
-    if store.spliced_lists:
-        note_pop(store, value, count, left)
     elements = pop_left(value, count) if left else pop_right(value, count)
     if not value:
         store.delete(words[1])
@@ -342,7 +328,7 @@ def do_lrange(context: Context, words: Words) -> list[object]:
     start, stop = clip(start, end, len(_list(value)))
     if start >= stop:
         return []
-    return value[start:stop] if type(value) is list else value.between(start, stop)
+    return value[start:stop] if _is_plain(value) else value.between(start, stop)
 
 
 @COMMANDS.read(
@@ -384,8 +370,6 @@ def do_lset(context: Context, words: Words) -> bool:
     index = integer(words[2])
     if not -len(value) <= index < len(value):
         raise CommandError("index out of range")
-    if context.store.spliced_lists:
-        context.store.journal.note_splice(value, index % len(value), 1, words[3:4])
     value[index] = words[3]
     context.store.touch(words[1])
     return True
@@ -435,9 +419,6 @@ def do_lrem(context: Context, words: Words) -> int:
 
     size = len(value)
     places = _places(store, value, element, abs(count) or size, size, count < 0)
-    if store.spliced_lists:
-        for number, place in enumerate(sorted(places, reverse=True)):
-            store.journal.note_splice(value, place, 1, (), number == 0)
     if (
         sum(min(place, size - place) for place in places)
         <= thresholds.lrem_moves_per_element_max * size
@@ -498,15 +479,12 @@ def do_ltrim(context: Context, words: Words) -> bool:
     start, stop = clip(start, end, size)
     if start >= stop:
         if store.tracker.holds(value):  # the handler's variable must show the trim too
-            store.journal.note_splice(value, 0, size, ())
             value.clear()
         store.delete(key)
         return True
 
-    if store.spliced_lists:
-        store.journal.note_splice(value, stop, size - stop, ())
-        store.journal.note_splice(value, 0, start, (), False)
-    if type(value) is list:
+    # The changes to a handler's list are digested, and so must not depend on its form.
+    if _is_plain(value) or store.journal.is_held(value):
         del value[stop:], value[:start]
     elif type(value) is LongList or type(value) is PackedList:
         value.keep(start, stop)
@@ -541,9 +519,7 @@ def do_linsert(context: Context, words: Words) -> int:
     if value is None:
         return 0
     for place in _places(context.store, value, words[3], 1, len(value), False):
-        at = place + (where == "AFTER")
-        context.store.journal.note_splice(value, at, 0, words[4:5])
-        value.insert(at, words[4])
+        value.insert(place + (where == "AFTER"), words[4])
         return len(value)
     return -1
 
@@ -593,22 +569,19 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     taker = _quick(store, target, store.find_for_write(target))
 
     store.touch(source)  # rotating a list may leave it equal
-    if store.spliced_lists:
-        note_pop(store, giver, 1, from_left)
-    element = _first(giver) if from_left else _last(giver)
-    if not takes_raw and type(element) is RawText:
-        element = str(element)
-
     if taker is None:
         taker = RedisList()
         store.data.create(target, taker)
-    if type(element) is not str:
-        store.journal.note_move(element, giver, store.data, target, taker)
-    if store.spliced_lists:
-        store.journal.note_splice(taker, 0 if to_left else len(taker), 0, (element,))
+    if store.journal.has_handler:
+        giver = store.journal.note_move(store.data, source)
+        taker = store.journal.note_move(store.data, target)
+
+    element = _first(giver) if from_left else _last(giver)
+    if not takes_raw and type(element) is RawText:
+        element = str(element)
     if not to_left:
         taker.append(element)
-    elif type(taker) is list:
+    elif _is_plain(taker):
         taker.insert(0, element)
     else:
         taker.appendleft(element)

@@ -66,7 +66,7 @@ def _is_flat(code: int, plain: Any) -> bool:
         return bool(plain) and _are_texts(chain(plain, plain.values()))
     if code == codes.EXPIRING_HASH:
         return bool(plain) and _are_texts(chain(plain[::3], plain[1::3]))
-    if code in (codes.PLAIN, codes.LIST, codes.SET) and type(plain) is list:
+    if code in (codes.PLAIN, codes.LIST, codes.SET) and isinstance(plain, list):
         return bool(plain) and _are_texts(plain)
     return code == codes.PLAIN and isinstance(plain, str)
 

@@ -261,7 +261,6 @@ def do_sort(context: Context, words: Words) -> int | list[str | None]:
         raise CommandError(f"the result has more than {COMMAND_BYTES_MAX} bytes: use LIMIT")
     held = store.get_raw(request.target)
     if result and store.tracker.holds(held) and store.level >= rules.HELD_SORT_TARGETS:
-        store.journal.note_splice(held, 0, len(held), list(result))
         held.clear()
         held.extend(result)
         return store.put_result(request.target, held)

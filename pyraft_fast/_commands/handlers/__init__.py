@@ -19,7 +19,7 @@ list that is no longer stored. `held` turns that silent loss into an error.
 The rules
 ---------
 1. A write handler that raises changes nothing. The journal takes back what it and its commands have
-   done (`ext/checks/_keyspace_journal.pxi`).
+   done (`ext/journal/_keyspace_journal.pxi`).
 2. `node.call` copies records on the way in and on the way out. Changing an argument or a reply
    afterwards never changes the data.
 3. Whatever decides the effect of a write must be agreed between the nodes, like its code. That

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._resp import float_digits
-from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
+from pyraft_fast._native._scalars import has_foreign_zone, is_tagged_scalar, scalar_text
 from pyraft_fast._store.rules import TYPED_RESULTS
 from pyraft_fast._store.words import Words, arity_error, integer, number, raw, text
 from pyraft_fast.errors import CommandError
@@ -37,7 +37,7 @@ def word_of(value: object) -> str:
         return str(value)
     if isinstance(value, int) and not isinstance(value, bool):
         return int.__repr__(value)
-    if is_tagged_scalar(value):
+    if is_tagged_scalar(value) or has_foreign_zone(value):
         return scalar_text(value)
     raise CommandError(
         f"{value!r:.40} cannot be an argument of a command: pass a str, bytes or a number"

@@ -14,7 +14,7 @@ from typing import Any
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._entry_level import entry_allows
-from pyraft_fast._native._keyspace import Journal, Keyspace
+from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._store.rules import STALE_ASSIGNMENTS
 
 
@@ -27,7 +27,7 @@ class HeldContainer:
         self.value: Any = data.live(key)
         self._contents: Any = None  # once it has lost its place
 
-    def follow_command(self, journal: Journal) -> bool:
+    def follow_command(self) -> bool:
         """Call this after a command on the key. Returns False if the container lost its place."""
         held, stored = self.value, self.data.live(self.key)
         if stored is held or held is None or isinstance(held, (str, bytes)):
@@ -35,8 +35,7 @@ class HeldContainer:
 
         # Before `rules.HELD_CONTAINERS`, a push or pop replaces a list with a deque. The list then
         # gets the new elements, and takes its place again if it is short.
-        if type(held) is list:
-            journal.note_splice(held, 0, len(held), list(stored or ()))
+        if isinstance(held, list):
             held[:] = stored or ()
             if 0 < len(held) <= thresholds.plain_list_max:
                 self.data.keep(self.key, held)

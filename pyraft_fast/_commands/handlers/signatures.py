@@ -74,8 +74,9 @@ def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
 def read_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     """Like `write_handler`, for a function that only reads. It runs on the node that is asked.
 
-    It gets copies from `node.data`, which it may change. If it raises TypeError while it has the
-    copy of a large value, it runs once more, with a copy that encoders such as msgspec can read.
+    It may change the lists and dicts of `node.data` to prepare its answer. Nobody else sees that,
+    and it is undone afterwards. The function runs a second time, with copies, if it calls a command
+    on a key that it has changed, or if an encoder such as msgspec refuses a long Redis list.
     """
     mark(function, kind=READ, is_typed=True)
     return function

@@ -323,6 +323,7 @@ class ScriptCommand:
         self.has_keys = spec.data_keys != NO_KEYS or spec.find_keys is not None
         self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None
         self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and spec.find_keys is None
+        self.reads_unnamed_keys = bool(spec.has_any_key or spec.pattern_option)
         self.may_create: bool = self.changes_data and spec.name not in ("del", "unlink")
         self.returns_elements: bool = spec.group in ("list", "hash") and spec.name != "hincrby"
         self.may_convert: bool = self.is_write and spec.group in ("list", "hash")

@@ -34,6 +34,7 @@ from pyraft_fast._commands.handlers.key_layouts import is_data_handler
 from pyraft_fast._commands.notifications.observing import observed_read, observed_write
 from pyraft_fast._commands.signed_names import split_name
 from pyraft_fast._commands.sources.determinism import refusal_of
+from pyraft_fast._commands.sources.handlers import uses_heapq
 from pyraft_fast._commands.spec import (
     LOCAL,
     SPECS,
@@ -46,7 +47,7 @@ from pyraft_fast._commands.spec import (
 )
 from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
-from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadHandler
+from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadHandler, follow_heaps
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, Hooks, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -64,7 +65,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._store import agreement
 from pyraft_fast._store.agreement import unpinned
-from pyraft_fast._store.copies import copy_other
+from pyraft_fast._store.copies import detach_other
 from pyraft_fast._store.databases import name_in
 from pyraft_fast._store.mistakes import OTHER_DATABASE
 from pyraft_fast._store.rules import GROUPED_HANDLERS, SCOPED_KEYS
@@ -109,6 +110,7 @@ class DispatchTable:
         self.waits: BlockedClients  # set by `attach_waits`
         self.executor = versions.executor
         self._answer_machine_write = answer_machine_write
+        self._searched: dict[int, Handler] = {}  # for `heapq`, by id
         self.wrap_read: Callable[[Handler], Handler] = lambda run: run  # for a test cluster
 
         self.failures: dict[str, int] = {}  # exceptions by handler
@@ -453,6 +455,13 @@ class DispatchTable:
     def _refusing(self, name: str, error: RaftException) -> BoundCommand:
         return BoundCommand.refusing(name.lower(), error, self.failures)
 
+    def _follow_heaps(self, spec: CommandSpec) -> None:
+        """Make `heapq` tell the journal of its changes, if this handler may use it."""
+        if id(spec.function) not in self._searched:
+            self._searched[id(spec.function)] = spec.function
+            if uses_heapq(spec):
+                follow_heaps()
+
     def _reading(self, spec: CommandSpec, function: Handler, target: int) -> Handler:
         """Wrap a program's read, so that it cannot change the data.
 
@@ -463,6 +472,7 @@ class DispatchTable:
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
+        self._follow_heaps(spec)
         # With a name, the guard records the read as the running handler, which warnings and time
         # limits refer to. A machine's read is not a handler, and gets none.
         name = spec.name if spec.source is Source.HANDLER else None
@@ -470,8 +480,8 @@ class DispatchTable:
             selected = store.databases.at(target)
             if spec.in_callers_database:
                 function = in_database(function, self._host, selected)
-            function = ReadHandler(function, selected.tracker, copy_other, CallContext, name).call
-        guarded = ReadHandler(function, store.tracker, copy_other, CallContext, name)
+            function = ReadHandler(function, selected.tracker, detach_other, CallContext, name).call
+        guarded = ReadHandler(function, store.tracker, detach_other, CallContext, name)
         return self.wrap_read(guarded.call)
 
     def _writing(self, spec: CommandSpec, target: int) -> Handler:
@@ -480,6 +490,7 @@ class DispatchTable:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function
+        self._follow_heaps(spec)
         store = self._host.store
         function = spec.function
         if database_of(target):

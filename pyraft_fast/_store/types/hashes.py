@@ -7,8 +7,10 @@ from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
 
 from pyraft_fast._native._deadlines import FieldDeadlines
+from pyraft_fast._native._keyspace import guard
 
 
+@guard
 class ExpiringHash(dict[Any, Any]):
     """A dict in which removing a field removes its deadline too.
 

@@ -11,6 +11,7 @@ from typing import Any, ClassVar, SupportsIndex
 
 from pyraft_fast._native._elements import ListIterator, between
 from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._native._keyspace import guard
 from pyraft_fast._store.rules import LAZY_EXTENDS
 from pyraft_fast._store.types.sets import in_order
 
@@ -20,6 +21,7 @@ _del = deque.__delitem__
 _pop = deque.pop
 
 
+@guard
 class RedisList(deque):  # type: ignore[type-arg]
     """A mutable sequence with O(1) ends; compares equal to a `list` of the same elements."""
 
@@ -95,6 +97,8 @@ class RedisList(deque):  # type: ignore[type-arg]
         value = _get(self, at)
         _del(self, at)
         return value
+
+    pop_tail = deque.pop  # a quicker `pop()` for commands, unless this is a `LongList`
 
     def sort(self, *, key: Callable[[Any], Any] | None = None, reverse: bool = False) -> None:
         """Sort in place; stable, as `list.sort`."""

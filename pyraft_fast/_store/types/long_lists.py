@@ -26,7 +26,7 @@ from pyraft_fast._native._elements import (
     places_of,
 )
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked, unpacked_part
-from pyraft_fast._native._keyspace import block_has_numbers, packed_list, spliced_block
+from pyraft_fast._native._keyspace import block_has_numbers, guard, packed_list, spliced_block
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._store.types.lists import RedisList
 from pyraft_fast.errors import CommandError
@@ -69,6 +69,7 @@ def _packed_forms(wanted: object, as_bytes: bytes | None) -> list[bytes]:
         return []
 
 
+@guard
 class LongList(RedisList):
     """A RedisList whose middle is packed."""
 

@@ -244,7 +244,7 @@ def test_hash_that_a_handler_stores_elsewhere_is_a_plain_dict(node: FakeNode, pl
     """No index would find it there, until a restart built one."""
     handle(node, lambda data: data.__setitem__("g", place(data.pop("h"))))
     stored = node.data["g"]
-    assert type(stored[0] if type(stored) is list else stored) is dict
+    assert type(stored[0] if isinstance(stored, list) else stored) is dict
 
 
 def test_hash_that_a_handler_moves_loses_its_deadlines_at_level_11(node: FakeNode) -> None:

@@ -255,6 +255,6 @@ def test_a_list_outlives_its_tail(pop: str) -> None:
 
 def test_no_other_method_of_this_pythons_deque_is_inherited() -> None:
     """Such a method would see only the tail."""
-    inherited = vars(deque).keys() - vars(RedisList).keys() - vars(LongList).keys()
-    harmless = {"__class_getitem__", "__getattribute__", "__new__", "__sizeof__"}
-    assert inherited - harmless == {"append", "maxlen"}
+    members = {name: getattr(LongList, name) for name in vars(deque)}
+    inherited = {name for name in members if getattr(members[name], "__objclass__", None) is deque}
+    assert inherited == {"__getattribute__", "__sizeof__", "append", "maxlen"}

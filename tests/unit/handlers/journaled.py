@@ -17,10 +17,10 @@ from random import Random
 
 from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._commands.handlers.calls import HandlerRun
-from pyraft_fast._native._entry import Packed, packb
-from pyraft_fast._native._keyspace import BUILT_IN, HANDLER, OutcomeHandler
+from pyraft_fast._native._entry import Packed, packb, unpackb
+from pyraft_fast._native._keyspace import BUILT_IN, HANDLER, OutcomeHandler, follow_heaps
 from pyraft_fast._store.agreement import LEVEL, Agreement
-from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.codes import DATABASE, freeze
 from pyraft_fast._store.rng import SeededRandom
 from pyraft_fast._store.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._store.value_check import writing
@@ -32,6 +32,7 @@ from tests.unit.commands.random_newer_commands import FIELDS, commands
 from tests.unit.commands.random_stream_commands import Streams, entries, groups, reads
 
 WORKER = new_worker()
+follow_heaps()
 
 
 class Node(DataView):
@@ -72,6 +73,21 @@ class Node(DataView):
         if spec is None or not spec.fits(words):
             raise CommandError("no such command")
         return self._apply(BUILT_IN, spec.function, list(words))
+
+    def reloaded(self):
+        """Another node that has loaded this one's snapshot."""
+        twin = Node(self.data.warm_max, self.store.level)
+        twin.clock_ms = self.clock_ms
+        twin.store.begin(self.clock_ms)
+        twin.store.version = self.store.version
+        twin.store.moments.load(self.store.moments.latest_us)
+        store = twin.store
+        for item in self.store.dump_items():
+            if item[1] == DATABASE:
+                store = twin.store.databases.enter(item[0])
+            else:
+                store.load_item(*unpackb(packb(list(item))))
+        return twin
 
     def state(self):
         """All data with their types, their order and their deadlines. It unpacks nothing."""
@@ -172,6 +188,19 @@ node.function('rpush', KEY, RECORD)|node.function('lpop', KEY)
 node.function('hset', KEY, 'x', VALUE)|node.function('ltrim', KEY, '1', '-2')
 node.function('rename', KEY, KEY)
 """
+MOVES = """
+'rename', KEY, KEY|'copy', KEY, KEY, 'replace'|'move', KEY, '1'|'swapdb', '0', '1'|'rpop', KEY
+'lmove', KEY, KEY, END, END|'lmove', 'list', KEY, END, END|'lmove', KEY, 'list', END, END
+'rpush', KEY, {'id': [N]}, [{}], (1, [2])|'lpush', 'list', [[N]]|'lset', 'list', '0', {'x': []}
+'hset', KEY, 'f1', [{'id': N}]|'hset', 'dict', 'f2', {'x': [N]}, 'f3', ([],)|'ltrim', KEY, '1', '-1'
+'hexpire', 'dict', '9000', 'fields', '1', 'f1'|'hpersist', 'dict', 'fields', '1', 'f1'
+'tmk', 'dict/f0/fN', '{"a": {"b": [[N]]}}'|'tset', 'dict/f0', '{"list": [{}]}'|'trm', 'dict/f0/fN'
+'eval', 'return redis.call("lmove", KEYS[1], KEYS[2], "left", "right")', '2', 'list', KEY
+"""
+ON_PLAIN_KEYS = """
+data[KEY] = RECORD|data[KEY] = LARGE|data[KEY] = OLD|data['list'] = LARGE|data[KEY] = data.pop(KEY)
+data['dict'] = {**data['dict'], NAME: OLD}|data[KEY] = (OLD, OLD)
+"""
 RARE = "data.clear()|node.call('flushall')|node.call('swapdb', 0, 1)|node.call('flushdb', 'async')"
 ON_DICTS = """
 x[NAME] = VALUE|del x[NAME]|x.pop(NAME, None)|x.popitem()|x.clear()|x.setdefault(NAME, RECORD)
@@ -255,6 +284,18 @@ class StepDealer:
         if at == len(FAMILIES):
             return next(self._fields)
         return self.rng.choice(STREAM_FAMILIES)(self._streams)
+
+    def move(self):
+        """A command that moves or extends the values that handlers use, outside any handler."""
+        return eval(expand(self.rng, self.rng.choice(lines_of(MOVES))), NAMES)
+
+    def plain_step(self):
+        """A step that works on plain Python objects too."""
+        rng = self.rng
+        if rng.random() < 0.15:
+            return expand(rng, rng.choice(lines_of(ON_PLAIN_KEYS)))
+        found = rng.choices(list(KINDS)[:3], (5, 5, 1))[0]
+        return f"x = {found}; " + expand(rng, rng.choice(lines_of(KINDS[found])))
 
     def step(self):
         rng, share = self.rng, self.rng.random()

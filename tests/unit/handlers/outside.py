@@ -1,4 +1,4 @@
-"""The ways to run code outside a write, and thresholds that give it each kind of copy."""
+"""The ways to run code outside a write, and thresholds that give a thread each kind of copy."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -7,7 +7,6 @@ from tests.unit.handlers.running import read
 SIZES = {
     "whole": {},
     "shallow": {"read_copy_values_max": 1},
-    "one at a time": {"read_copy_values_max": 1, "open_loans_max": 1},
     "unfilled": {"read_copy_values_max": 1, "shallow_copy_entries_max": 1, "plain_list_max": 2},
 }
 

@@ -8,7 +8,7 @@ import pytest
 from pyraft_fast._commands.call_context import CallContext
 from pyraft_fast._native._keyspace import ReadHandler
 from pyraft_fast._server.upgrades import negotiator
-from pyraft_fast._store.copies import copy_other
+from pyraft_fast._store.copies import detach_other
 from pyraft_fast.testing import Cluster
 
 # These handlers cannot be imported by the process that would replay them.
@@ -49,5 +49,5 @@ def running(**constants):
 
 def read(node, handler, words=("read",)):
     """Run a function of `(node, words)` as a read handler."""
-    guarded = ReadHandler(handler, node.store.tracker, copy_other, CallContext, "read")
+    guarded = ReadHandler(handler, node.store.tracker, detach_other, CallContext, "read")
     return guarded.call(node, words)

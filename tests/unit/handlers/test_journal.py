@@ -1,5 +1,6 @@
 """A write handler or a script is all or nothing. `test_random_undo` covers the data themselves."""
 
+import copy
 import tracemalloc
 from contextlib import suppress
 from dataclasses import dataclass
@@ -11,7 +12,7 @@ from pyraft_fast._store.watches import Watch
 from pyraft_fast.errors import CommandError, ReplyError, TryAgain
 from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
-from tests.unit.handlers.journaled import Node
+from tests.unit.handlers.journaled import NAMES, Node
 from tests.unit.handlers.running import read as read_handler
 
 SIZES = [3, 2000]
@@ -102,14 +103,15 @@ def test_a_shared_part_is_copied_and_an_enum_replaced_at_any_size(node, count):
         "[type(one) for one in (copy.copy(users), copy.deepcopy(jobs), users | {}, jobs + [])]",
         "[users == dict(users), jobs == list(jobs), (1, users[1]) in users.items()]",
         "operator.iadd(mine := [], jobs) is mine",
+        "[type(users) is dict, type(jobs) == list, {list: 1}[type(jobs)], type(jobs).__name__]",
     ],
 )
 def test_a_fetched_container_behaves_like_a_plain_one(node, count, expression):
     fill(node, count)
     statements = f"users, jobs = data['users'], data['jobs']; answer = {expression}"
-    with using({"lent_whole_max": 10**9}):
-        expected = node.write(statements)
-    assert node.write(statements) == expected
+    variables = {**NAMES, "data": copy.deepcopy({key: node.data[key] for key in ("users", "jobs")})}
+    exec(statements, variables)
+    assert node.write(statements) == variables["answer"]
 
 
 @pytest.mark.parametrize(
@@ -176,7 +178,7 @@ def test_a_loop_keeps_no_copy_of_each_record(node, run):
         peak_bytes = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
-    assert peak_bytes < 200 * count  # a write notes each address
+    assert peak_bytes < count
 
 
 def test_a_large_container_that_a_reader_holds_is_not_copied(node):
@@ -242,21 +244,23 @@ def test_the_outcome_shows_every_change_and_no_read(count):
         "node.call('tset', 'tree/a', 'b', 1); users['1'].clear()",
     ],
 )
-def test_a_loop_does_the_same_however_many_records_keep_their_logs(statements):
-    def result(open_loans_max):
+def test_a_loop_does_the_same_after_a_failure_and_after_a_restart(statements):
+    def result(restarts):
         node = Node()
         fill(node, 100)
         node.write(BY_NAME)
         node.run("tmk", "tree")
         node.run("tmk", "tree/a")
         loops = "users, jobs = data['users'], data['jobs']; any(map(callable, users.values())); "
-        with using({"open_loans_max": open_loans_max}):
+        if restarts:
+            node = node.reloaded()
+        else:
             fail(node, loops + statements)
-            node.write(loops + statements)
+        node.write(loops + statements)
         node.check_unshared()
         return node.state(), node.store.outcome.take()[0]
 
-    assert result(1) == result(4) == result(10**9)
+    assert result(restarts=True) == result(restarts=False)
 
 
 def test_fields_expire_after_their_hash_has_come_back(node):

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 import msgspec
 import pytest
 
-from pyraft_fast._native._keyspace import JournaledHandler
+from pyraft_fast._native._keyspace import JournaledHandler, follow_heaps
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.copies import copied
 from pyraft_fast._store.handler_checker import HandlerChecker
@@ -70,12 +70,11 @@ sorted(d["jobs"], key=len)[0].clear()
 [value.clear() for value in d.values()]
 [(job["id"], job["id"] % 2 and d["jobs"].pop(0)) for job in d["jobs"]]
 [job["id"] == 3 and d["jobs"].reverse() or job["id"] for job in reversed(d["jobs"])]
-heapq.heappop(d["heap"])[1].clear()
-heapq.heappush(d["heap"], [-1])
 """.strip().splitlines()
 
 
 def new_node():
+    follow_heaps()
     node = FakeNode(step_ms=1)
     node.store.agree(Agreement(LEVEL))
     return node
@@ -108,8 +107,10 @@ def test_a_copy_reads_like_the_stored_value(node, run):
         assert is_plain(found if run is in_read else copied(found)), source
 
 
-def test_a_read_handler_changes_only_its_own_copy(node):
+def test_only_the_read_handler_sees_its_changes(node):
     only_in_reads = [
+        'heapq.heappop(d["heap"])[1].clear()',
+        'heapq.heappush(d["heap"], [-1])',
         'msgspec.json.encode([d["users"], d["jobs"]], enc_hook=str)',
         'msgspec.json.encode(d["users"]), msgspec.json.encode(d["jobs"]), json.dumps(d["jobs"])',
     ]

@@ -77,7 +77,10 @@ def test_different_scalars_have_different_digests(cluster):
     ("source", "reason"),
     [
         ("10**4000", "more than 4,000 digits"),
-        (f"{AUTUMN}, tzinfo=tzinfo())", "neither a datetime.timezone nor a named ZoneInfo"),
+        (
+            f"{AUTUMN}, tzinfo=type('Z', (tzinfo,), {{'utcoffset': lambda *_: None}})())",
+            "offset",
+        ),
         ("type('Day', (date,), {})(2027, 1, 2)", "type Day"),
         ("{Decimal('nan'): 1}", "a Decimal as a key"),
     ],

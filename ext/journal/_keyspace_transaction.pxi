@@ -42,7 +42,10 @@ cdef class JournaledHandler:
             self.store.prepare_for_handler()
         journal.begin_handler()
         try:
-            result = self.run_in_store(node, words)
+            try:
+                result = self.run_in_store(node, words)
+            finally:
+                journal.end_audit()
             review = self.review(result)
         except BaseException:
             self.outcome.word = word
@@ -50,9 +53,11 @@ cdef class JournaledHandler:
             raise
 
         journal.stop()
+        if journal.has_changes:
+            journal.disown_unreviewed()
         journal.forget()
-        if review is not None:
-            review.settle(result, words)
+        if review is not None and review.places:
+            review.settle()
         journal.announce()
         return result
 
@@ -98,10 +103,9 @@ cdef class JournaledHandler:
         cdef u64 changes = journal.word
         if journal.failure is not None:
             raise journal.failure
-        journal.untrack()
-        journal.close_loans()
         if journal.assigned or journal.keyspaces or journal.first.tracker.fetched is not None:
-            review = Review(self.checker)
+            review = Review.__new__(Review)
+            review.checker = self.checker
         changes += journal.review_keys(journal.first, review)
         for data in journal.keyspaces:
             changes += journal.review_keys(data, review)
@@ -123,7 +127,7 @@ cdef int assign_for_handler(Keyspace data, object key, object value, Assignment 
     same = _nothing
     if is_stored_as_is(value) and is_latin1(<PyObject*> key):
         pass
-    elif not (is_top_key(key) and (category(value) == CONTAINER or type(value) in _plain_kinds)):
+    elif not (is_top_key(key) and category(value) == CONTAINER):
         value = tracker.stored.as_scalar(key, value, category(value))
     elif found == <PyObject*> value and not is_plain(value):
         same = value
@@ -131,6 +135,8 @@ cdef int assign_for_handler(Keyspace data, object key, object value, Assignment 
         if has_field_ttls(value) and len(value.field_deadlines):
             tracker.stored.checker.refuse_assigned_hash(key)
         tracker.hold(value)
+    if is_too_long(key) or (is_plain(value) and is_too_long(value)):
+        tracker.stored.checker.refuse_length(key)
 
     # As with SET, an assignment removes the key's deadline. But storing a container back, as in
     # `data[key] += [1]`, is a change in place like RPUSH, and keeps it.

@@ -1,13 +1,16 @@
-# Lets `heapq` work on our own subclasses of `list`. Included by _keyspace.pyx.
+# Lets `heapq` work on a `StoredList`. Included by _keyspace.pyx.
 #
-# Its C functions reach into any list directly, past the methods that tell the journal of a change
-# (_keyspace_tracked.pxi), or that fill or protect a copy (_keyspace_copies.pxi). So for such a
-# list, _keyspace_detours.pxi leads them here. These functions make the same comparisons and the
-# same moves by subscript, even if a comparison fails.
+# Its C functions change any list directly, past the methods that tell the barrier. So in a program
+# whose handlers use them, heap_detours.h leads them here for a stored list. These functions make
+# the same comparisons and the same moves by subscript, even if a comparison fails.
 
 import _heapq
 from functools import partial
 from operator import gt, lt
+
+cdef extern from "heap_detours.h":
+    int detour_count
+    bint add_detour(object function, PyTypeObject* kind, object target) noexcept
 
 
 cdef int rise(object heap, Py_ssize_t at, object item, object precedes) except -1:
@@ -63,14 +66,14 @@ def _heapify(precedes, heap, /):
         heap[:] = items
 
 
-cdef list heap_detours():
-    """Each function of `heapq`, the position of its heap, and the function to call instead."""
+def follow_heaps():
+    """Make `heapq` pass the barrier, for the whole process and for good."""
     functions = {
         "heappush": _heap_push, "heapreplace": _heap_replace, "heappop": _heap_pop,
         "heappushpop": _heap_push_pop, "heapify": _heapify,
     }
-    return [
-        (getattr(_heapq, name + suffix), 0, partial(function, precedes))
-        for name, function in functions.items()
-        for suffix, precedes in (("", lt), ("_max", gt))
-    ]
+    for name, ours in {}.items() if detour_count else functions.items():
+        for suffix, precedes in (("", lt), ("_max", gt)):
+            function = getattr(_heapq, name + suffix)
+            if not add_detour(function, _stored_list_kind, partial(ours, precedes)):
+                raise RuntimeError(f"pyraft-fast cannot follow {function}; use a supported CPython")
