@@ -35,6 +35,7 @@ ERRORS: Final = (
     "DUPLICATE",
     "ERR shelf.boxes",  # a repair is refused
     "ERR a repair needs level 12",
+    "ERR this needs release 0.13",  # `Config.forget_removed`
     "ERR office.claim cannot index",
     "WRONGPASS",
     "NOPERM",

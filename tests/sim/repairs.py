@@ -2,12 +2,14 @@
 
 Each value has a name of its own, and we learn which value each change has replaced. If a repair
 overwrote a change that it had not shown, some value would have been replaced twice.
+
+A deep repair also names one of the box's labels. The others must stay.
 """
 
 import asyncio
 import json
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import msgspec
@@ -22,12 +24,14 @@ from tests.sim.lines import is_doubtful, is_surprised
 
 KEYS: Final = 3
 PLACES: Final = 5
+LABELS: Final = "abc"
 
 
 @dataclass
 class Box:
     name: str
     place: int
+    labels: dict[str, str] = field(default_factory=dict)
 
 
 class Shelf(Machine):
@@ -39,13 +43,16 @@ class Shelf(Machine):
     def put(self, key: str, name: str, place: int) -> None:
         if key in self.boxes:
             self.replaced.append(self.boxes[key].name)
-        self.boxes[key] = Box(name, place)
+        self.boxes[key] = Box(name, place, dict.fromkeys(LABELS, name))
 
     @read
     def state(self) -> str:
         boxes = [[box.name, box.place] for box in self.boxes.values()]
         indexed = [[box.name, box.place] for box in self.by_place.values()]
-        return json.dumps({"boxes": boxes, "indexed": indexed, "replaced": self.replaced})
+        labels = {box.name: box.labels for box in self.boxes.values()}
+        return json.dumps(
+            {"boxes": boxes, "indexed": indexed, "replaced": self.replaced, "labels": labels}
+        )
 
 
 class Repairers(Kind):
@@ -59,6 +66,8 @@ class Repairers(Kind):
         self.refused: set[str] = set()
         self.replaced: list[str] = []  # the values that those have shown
         self.maybe_replaced: set[str] = set()
+        self.labels: dict[str, dict[str, str]] = {}  # that a repair should give each value
+        self.shown: dict[str, dict[str, str]] = {}  # that each value was seen with
         for step in (self._put, self._repair, self._repair):
             self.spawn(self._repeat(step))
 
@@ -74,6 +83,8 @@ class Repairers(Kind):
 
     async def _repair(self, client: Client, key: str, name: str, place: int) -> None:
         action, box = self.random.choice([*Action]), {"name": name, "place": place}
+        labels = {self.random.choice(LABELS): name} if self.random.random() < 0.5 else {}
+        box |= {"labels": labels} if labels else {}
         word = (
             encode(Copy(encode(box), None)) if action is Action.COPY else json.dumps(box).encode()
         )
@@ -82,12 +93,20 @@ class Repairers(Kind):
         if not isinstance(preview, str) or "problem" in (item := json.loads(preview)["items"][0]):
             return
 
+        before = json.loads(item["before"]) if "before" in item else None
+        if before is not None:
+            self.shown[before["name"]] = before["labels"]
+        is_merged = before is not None and action is Action.SET
+        self.labels[name] = before["labels"] | labels if is_merged else labels
+
         await asyncio.sleep(self.random.choice((0, 0.02, 0.1)))
         words = action.value, "boxes", key, text(word), item["stamp"]
         answer = await client.ask(f"shelf.{REPAIR}", *words)
-        shown = [json.loads(item["before"])["name"]] if "before" in item else []
+        shown = [] if before is None else [before["name"]]
         if answer is None:
             self.replaced += shown
+            if is_merged and labels:
+                self.simulation.count("deep repair")
             self.stored.update([name] * (action is not Action.DELETE))
         elif is_doubtful(answer) or is_surprised(answer):
             self.maybe_replaced.update(shown)
@@ -110,3 +129,8 @@ class Repairers(Kind):
             len(by_place) == len(boxes) and [box for _, box in by_place] == self.state["indexed"]
         )
         self.require(is_indexed, "a unique index follows repairs", self.state)
+        seen = self.shown | self.state["labels"]
+        wrong = {
+            name: seen[name] for name in seen if self.labels.get(name, seen[name]) != seen[name]
+        }
+        self.require(not wrong, "a deep repair changes only the label that it names", wrong)

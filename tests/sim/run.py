@@ -28,6 +28,7 @@ from tests.sim.archives import Archive
 from tests.sim.backlogs import Backlogs
 from tests.sim.checks import Checks
 from tests.sim.clients import Clients
+from tests.sim.configs import ConfigWatchers
 from tests.sim.consumers import Consumers
 from tests.sim.distance import Distance
 from tests.sim.diverging import Diverging
@@ -60,7 +61,16 @@ CLUSTER = 0xC1
 KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers, Ledgers)}
 ALL_KINDS = KINDS | {
     kind.name: kind
-    for kind in (*OFFICE_KINDS, Buyers, Logins, Sessions, Backlogs, Retriers, Repairers)
+    for kind in (
+        *OFFICE_KINDS,
+        Buyers,
+        Logins,
+        Sessions,
+        Backlogs,
+        Retriers,
+        Repairers,
+        ConfigWatchers,
+    )
 }
 SETTLE_SECONDS = 2.0  # most new clusters are serving by then
 FAULT_SECONDS_MIN = 0.5

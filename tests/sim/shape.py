@@ -175,6 +175,8 @@ def add_features(shape: Shape, rng: Random, names: Collection[str] | None) -> No
     shape.features = drawn = features.draw(rng) if names is None else frozenset(names)
     shape.nodes = 1 if "one node" in drawn else rng.choice([2, 3, 3, 3, 3, 3, 3, 3, 4, 5])
     shape.kinds = tuple(name for name in features.CLIENTS if name in drawn)
+    if "repairs" in drawn:  # a `Config` refuses them, and has its own write for operators
+        shape.kinds += ("config",)
     shape.clients, shape.fault_seconds = min(shape.clients, 2), min(shape.fault_seconds, 3.0)
     shape.weights.update({name: one * (name in drawn) for name, one in features.FAULTS.items()})
     shape.chunk_bytes = max(shape.chunk_bytes, 1024)  # the snapshots of machines are larger
