@@ -25,6 +25,7 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._repair_preview import Plan
 from pyraft_fast.ready import Config, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.testing import Cluster
+from pyraft_fast.testing._consensus import InMemoryConsensus
 from tests.unit.tools.copies import holding, repair, stored
 
 
@@ -292,6 +293,46 @@ def test_timers_are_copied_back_and_overdue_ones_only_by_name() -> None:
         cluster.pass_time(1)
         assert cluster[Seats].held() == ["a2"]
         cluster.pass_time(5)
+        assert cluster[Seats].held() == []
+
+
+@pytest.fixture
+def set_clock(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Sets the hosts' wall clocks ahead of the log's clock, until a cluster has agreed on that."""
+    status_of, shift = InMemoryConsensus._status, {}
+    monkeypatch.setattr(InMemoryConsensus, "_status", lambda self: status_of(self) | shift)
+
+    def set_clock(cluster: Cluster, seconds: int) -> None:
+        shift["clock_shift_ms"] = seconds * 1000
+        cluster.leader.replica.agreement.versions.negotiator.propose_shift(seconds * 1000)
+        cluster.settle()
+        assert cluster.leader.node.store.shift_ms == seconds * 1000
+
+    return set_clock
+
+
+@pytest.mark.parametrize(
+    ("at_start", "at_backup", "in_target"),
+    [(3600, 3600, 3600), (0, 3600, 3600), (0, -3600, -3600), (7200, 3600, 0), (0, 0, -3600)],
+)
+def test_a_copied_timer_stays_due_at_its_time_under_shifted_clocks(
+    set_clock: Any, at_start: int, at_backup: int, in_target: int
+) -> None:
+    with Cluster(Seats, nodes=1) as cluster:
+        set_clock(cluster, at_start)
+        cluster[Seats].hold("a1", 100)
+        set_clock(cluster, at_backup)
+        cluster.upgrade()
+        source, backup_ms = stored(cluster, "seats"), cluster.leader.node.store.wall_ms
+
+    with Cluster(Seats, nodes=1) as cluster:
+        set_clock(cluster, in_target)
+        cluster.pass_time(50 + (backup_ms - cluster.leader.node.store.wall_ms) / 1000)
+        for name in "holders", "timers":
+            assert repair(cluster, "copy", "seats", name, source=source)[0] == 0
+        cluster.pass_time(45)
+        assert cluster[Seats].held() == ["a1"]
+        cluster.pass_time(10)
         assert cluster[Seats].held() == []
 
 
