@@ -111,7 +111,11 @@ def _of_ready_machine(
     elif {"runs", "withdrawn_runs"} <= recorded.schema.keys():  # a Schedule has no recorded kind
         runs = table("runs").data
         names = [key for key in table("withdrawn_runs").data if key.partition(" ")[2] not in runs]
-        text = f"{machine} keeps the names of jobs that were cancelled as they ran; wait a day"
+        # The text must not tell the time that is left, since the tool compares it after its wait.
+        text = (
+            f"{machine} keeps the names of jobs that were cancelled as they ran, in case their "
+            "workers report late; wait until a day after their leases would have ended"
+        )
     else:
         return
     if names:

@@ -11,7 +11,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._tools.data import purge
 from pyraft_fast.errors import RaftException
-from pyraft_fast.ready import Config, Locks, Schedule
+from pyraft_fast.ready import Config, Locks, Schedule, schedule
 from tests.sim.cluster import Cluster
 
 pytestmark = pytest.mark.from_source
@@ -196,10 +196,17 @@ def test_an_owner_that_has_given_up_on_a_lock_is_awaited() -> None:
         assert run_tool(cluster) == ""
 
 
-def test_a_job_that_was_cancelled_as_it_ran_is_reported() -> None:
+def test_a_job_that_was_cancelled_as_it_ran_is_reported_until_a_day_after_its_lease(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(schedule, "DAY_SECONDS", 10)
     with Cluster(1, machines=[Schedule]) as cluster:
         client = cluster.client()
         client.call("schedule.at", SECRET, "2001-01-01T00:00:00Z")
-        assert client.call("schedule.claim", 60, 1)
+        assert client.call("schedule.claim", 30, 1)
+        lease_end = cluster.now + 30
         client.call("schedule.cancel", SECRET)
-        assert "wait a day" in run_tool(cluster)
+        cluster.run(11)  # a day since the cancellation is not enough
+        assert "wait until a day after their leases would have ended" in run_tool(cluster)
+        cluster.run(lease_end + 10 - cluster.now)
+        assert run_tool(cluster) == ""
