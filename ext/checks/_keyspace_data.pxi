@@ -78,6 +78,15 @@ cdef class Keyspace(PackedDict):
     cdef int note_created(self, object key) except -1:
         return self.tracker.note_write(key) if self.tracker.is_recording() else 0
 
+    cdef int note_converted(self, object key, object old) except -1:
+        """Keep the homes of its parts valid, since the program may hold one. See `evict`."""
+        if is_scalar(<PyObject*> old) or home_of(old) == NULL or self.tracker.journal.is_held(old):
+            return 0
+        cdef Adoption adoption = Adoption.__new__(Adoption)
+        if has_container(old):
+            adoption.at_key(self, key)
+        return adoption.end()
+
     cdef int note_decoded(self, Py_ssize_t size_bytes) except -1:
         """The decoded strings take more memory, so warn once there are many."""
         self.exposed_bytes += size_bytes
@@ -112,7 +121,7 @@ cdef class Keyspace(PackedDict):
             self.exposed.discard(key)
         if is_packed(<PyObject*> value):
             return self.put(key, unpack(value) if self.warm_max < 0 else value)
-        if not (is_scalar(<PyObject*> value) or self.tracker.journal.has_handler):
+        if entry_at(<PyObject*> value) != NULL and not self.tracker.journal.is_held(value):
             follow_to_key(self, key, value)
         if self.warm_max < 0 or never_packs(<PyObject*> value):
             return self.put(key, value)
@@ -303,7 +312,10 @@ cdef class Keyspace(PackedDict):
                 self.tracker.journal.note_stored(self, key, value)
         elif self.tracker.in_write_handler():
             self.tracker.old_notes.note_replaced(key, PyDict_GetItemWithError(self, key))
+        cdef bint has_parts = is_conversion and not is_scalar(<PyObject*> value)
+        old = dict.get(self, key) if has_parts else None
         self.place(key, value)
+        self.note_converted(key, old)
         if self.tracker.is_recording():
             self.tracker.note_write(key)
 
@@ -314,7 +326,9 @@ cdef class Keyspace(PackedDict):
         real changes may yet be taken back.
         """
         if self.tracker.journal.is_open:
+            old = dict.get(self, key)
             self.place(key, value)
+            self.note_converted(key, old)
         else:
             self.keep(key, value)
 

@@ -15,7 +15,7 @@
 # The hole is C code that changes a list behind its class. _keyspace_heaps.pxi closes it for
 # `heapq`, and _keyspace_audit.pxi reports any other library that does so.
 #
-# Uses _keyspace_homes.pxi, _keyspace_logs.pxi and _keyspace_adoption.pxi.
+# Uses _keyspace_homes.pxi, _keyspace_logs.pxi, _keyspace_finder.pxi and _keyspace_adoption.pxi.
 
 cdef extern from "Python.h":
     ctypedef enum PyDict_WatchEvent:
@@ -68,7 +68,9 @@ cdef int evict(object container) except -1:
     while True:
         if home == NULL or (home_above(home) == NULL and not is_at_key(home)):
             return 0
-        if (found := place_in_parent(container, home)) is _nothing:
+        if is_at_key(home):
+            follow_swaps(container, home)
+        if (found := (<Finder> Finder.__new__(Finder)).place_of(container, home)) is _nothing:
             return 0  # it has left the data
         if held is None or refs_of(<PyObject*> container) > 2:  # its parent's, and our variable
             held, holder, place = container, home.parent, found
@@ -85,6 +87,16 @@ cdef int evict(object container) except -1:
         adoption.in_range(parent, place, place + 1, depth_inside(parent))
     disown(held)
     return adoption.end()
+
+
+cdef int follow_swaps(object container, Home* home) except -1:
+    """SWAPDB moves all values to another keyspace, without visiting them."""
+    store = (<Keyspace> home.parent).tracker.store
+    key = <object> <PyObject*> home.place
+    for database in () if store is None else store.databases.all():
+        if PyDict_GetItemWithError(database.data, key) == <PyObject*> container:
+            follow_to_key(database.data, key, container)
+    return 0
 
 
 # Dicts

@@ -14,10 +14,10 @@
 # adopted again when a handler next fetches its key (_keyspace_adoption.pxi).
 #
 # Otherwise a home is only a claim, which nobody withdraws when the container leaves. Its parent may
-# be gone, so it is looked up in the table before it is used.
+# be gone, so it is looked up in the table before it is used (_keyspace_finder.pxi).
 #
 # A tuple has no home, and its containers share its place. A set or sorted set is listed under its
-# dict. Uses `dict_of` from _keyspace_growth.pxi, and `slice_of` from _keyspace_logs.pxi.
+# dict. Uses `dict_of` from _keyspace_growth.pxi.
 
 from libc.stdint cimport uint8_t, uint32_t
 
@@ -34,6 +34,7 @@ cdef extern from "homes.h":
     Home* add_entry(PyObject* container) except NULL
     void remove_entry(PyObject* container) noexcept
     object new_guarded_method(object plain, object noting)
+    void concat_in_place(object kind) noexcept
     void remove_entries_of(object kind) noexcept
 
 cdef extern from "Python.h":
@@ -64,6 +65,11 @@ cdef inline Home* entry_of(object container) except? NULL:
 cdef inline Home* home_of(object container) except? NULL:
     cdef Home* home = entry_of(container)
     return home if home != NULL and home.parent != NULL else NULL
+
+
+cdef inline bint has_homes(object value) except -1:
+    """Whether a key's value may have been adopted."""
+    return type(value) is tuple or (not is_scalar(<PyObject*> value) and home_of(value) != NULL)
 
 
 cdef inline Home* home_above(Home* home) noexcept:
@@ -155,20 +161,6 @@ cdef inline void mute(object container, bint is_muted) noexcept:
         home.is_muted = is_muted
 
 
-# Verifying a claim
-
-cdef int tuples_around(object value, object container) except -2:
-    """How many tuples lie between a value and this container in it, or -1 if it is not there."""
-    cdef int count
-    if value is container:
-        return 0
-    if type(value) is tuple:
-        for part in <tuple> value:
-            if not is_scalar(<PyObject*> part) and (count := tuples_around(part, container)) >= 0:
-                return count + 1
-    return -1
-
-
 cdef int point_to(object value, object items, size_t place, bint takes_over) except -1:
     """Give a place in a list to the containers in a value that claim it, or else to all of them."""
     cdef Home* home
@@ -179,40 +171,6 @@ cdef int point_to(object value, object items, size_t place, bint takes_over) exc
         if takes_over or home.parent == <PyObject*> items:
             set_place(home, items, place)
     return 0
-
-
-cdef Py_ssize_t index_in(object items, object container, Home* home) except -2:
-    """The index of a container in its list, or -1. Places that this run has filled do not count.
-
-    The search widens around the hint, and corrects all hints that it passes. So one pass over a
-    list whose elements have all moved takes no longer than the list is long.
-    """
-    cdef Home* above = entry_at(<PyObject*> items)
-    cdef ListLog log = None if above.log == NULL else <ListLog> above.log
-    cdef Py_ssize_t size = len(items), radius = 0, found = -1, at, start, stop
-    cdef Py_ssize_t hint = max(0, min(<int> (<uint32_t> (home.place >> 1) - above.shift), size - 1))
-    while found < 0 and radius <= 4 * size:
-        start, stop = max(hint - radius, 0), min(hint + radius + 1, size)
-        for at, value in enumerate(slice_of(items, start, stop), start):
-            if not is_scalar(<PyObject*> value) and (log is None or not log.is_filled(at)):
-                point_to(value, items, hint_for(items, at), False)
-                found = at if tuples_around(value, container) >= 0 else found
-        radius = 4 * radius + 1
-    return found
-
-
-cdef object place_in_parent(object container, Home* home):
-    """The key or index at which a container's parent, which must exist, has it. Or `_nothing`."""
-    cdef PyObject* found
-    parent = <object> home.parent
-    if PyDict_Check(parent) == home.place & 1:  # another container has got the parent's address
-        return _nothing
-    if not PyDict_Check(parent):
-        at = index_in(parent, container, home) if is_sequence(parent) else -1
-        return _nothing if at < 0 else at
-    key = <object> <PyObject*> home.place
-    found = PyDict_GetItemWithError(parent, key)
-    return key if found != NULL and tuples_around(<object> found, container) >= 0 else _nothing
 
 
 cdef inline bint is_sequence(object container) except -1:

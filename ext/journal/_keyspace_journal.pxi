@@ -45,7 +45,7 @@ cdef class Journal:
     cdef list undo_calls
     cdef object failure  # an exception that dooms the run, even if the handler has caught it
     cdef bint has_changes  # of a container
-    # What commands have put into dicts with homes: the address of each dict, and the key.
+    # The values that await their adoption: the address of each dict or keyspace, and the key.
     cdef list expected
     cdef Audit audit  # None except in a test cluster
 
@@ -165,6 +165,8 @@ cdef class Journal:
             take_back(log)
         finally:
             self.forget()
+        if self.expected:
+            self.adopt_expected()
         for function, arguments in reversed(calls):
             function(*arguments)
 
@@ -288,8 +290,15 @@ cdef class Journal:
     def save_entry(self, entries, key, /):
         """Like `save`, for a dict inside another that has been saved."""
         cdef Log above = log_of(entries)
-        if self.is_open and above is not None and entry_of(entries[key]) == NULL:
-            self.begin_log(entries[key], above)
+        part = entries[key]
+        if not self.is_open or above is None or log_of(part) is not None:
+            return
+        cdef Home* home = home_of(part)
+        if home != NULL and above.is_fetched:  # the barrier will find its way
+            return
+        if home != NULL:  # it may claim another form of this dict
+            set_place(home, entries, <size_t> <PyObject*> key)
+        self.begin_log(part, above)
 
     cdef Log begin_log(self, object container, Log above):
         """`above` is the log of its parent, or None for the value at a key."""
@@ -333,7 +342,7 @@ cdef class Journal:
         return log
 
     cdef inline int expect(self, object entries, object key) except -1:
-        """A command is putting a value into a dict that has a home."""
+        """A command, or an undo, is putting a value into a dict whose parts must have homes."""
         self.expected.append((<size_t> <PyObject*> entries, key))
         return 0
 

@@ -189,4 +189,4 @@ def guard(kind, /):
     return kind
 
 
-guard(StoredList)
+concat_in_place(guard(StoredList))

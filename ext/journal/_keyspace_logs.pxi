@@ -347,8 +347,9 @@ cdef class KeyLog(DictLog):
         cdef Keyspace data = self.target
         for key, value in self.old.items():
             # Another form of the value may have taken over its parts.
-            if <PyObject*> value != PyDict_GetItemWithError(data, key):
+            if <PyObject*> value != PyDict_GetItemWithError(data, key) and has_homes(value):
                 disown(value)
+                self.journal.expect(data, key)
         DictLog.undo(self)
         if self.whole is not None or self.removals is not None:
             data.cancel_growth()
@@ -458,7 +459,7 @@ cdef class ListLog(Log):
     cdef Py_ssize_t work  # how many gaps we have moved
     cdef list removed  # the old elements that have left their places
     cdef list old_indexes  # of those
-    cdef bint are_numbered  # see `old_index_of`
+    cdef bint are_numbered
 
     def __dealloc__(self):
         PyMem_Free(self.gaps)
@@ -529,22 +530,14 @@ cdef class ListLog(Log):
             self.old_indexes += range(start + shift, stop + shift)
         return 0
 
-    cdef Py_ssize_t old_index_of(self, object container, Home* home) except -2:
-        """The index at which a container has left the list, or -1 if it has not.
-
-        A hint is of no use to such a container, so it is made to point into `removed`.
-        """
+    cdef int number_removed(self) except -1:
+        """A hint is of no use to a container that has left, so make it point into `removed`."""
         cdef Py_ssize_t at
-        if self.removed is None:
-            return -1
         if not self.are_numbered:
             self.are_numbered = True
             for at in range(len(self.removed)):
                 point_to(self.removed[at], self.target, <size_t> at << 1 | 1, False)
-        at = home.place >> 1
-        if at < len(self.removed) and tuples_around(self.removed[at], container) >= 0:
-            return self.old_indexes[at]
-        return -1
+        return 0
 
     cdef int undo(self) except -1:
         cdef Py_ssize_t number, at
@@ -584,8 +577,8 @@ cdef int splice(object items, Py_ssize_t at, Py_ssize_t count, object added) exc
 cdef int splice_deque(object items, Py_ssize_t at, Py_ssize_t count, object added) except -1:
     cdef Py_ssize_t size = len(items)
     cdef bint drops_blocks = count > 1 and type(items) is _long_kind
-    if not (count or added):
-        pass
+    if count + len(added) <= 1:
+        splice_one(items, at, size, count, added)
     elif count == size:
         items.clear()
         items.extend(added)
@@ -598,10 +591,22 @@ cdef int splice_deque(object items, Py_ssize_t at, Py_ssize_t count, object adde
     elif at == 0:
         items.keep(count, size) if drops_blocks else [items.popleft() for _ in range(count)]
         items.extendleft(added[::-1])
-    elif count + len(added) == 1:
-        items.insert(at, added[0]) if added else items.__delitem__(at)
     else:
         whole = list(items)
         whole[at : at + count] = added
         splice_deque(items, 0, size, whole)
     return 0
+
+
+cdef inline object splice_one(items, Py_ssize_t at, Py_ssize_t size, Py_ssize_t count, added):
+    """Push, pop, insert or delete at most one element of a deque, by its quickest method."""
+    cdef bint is_long = type(items) is _long_kind
+    if count:
+        if at == size - 1:
+            return items.pop() if is_long else items.pop_tail()
+        return items.__delitem__(at) if at else items.popleft()
+    if not added:
+        return None
+    if at == size:
+        return items.push_last(added[0]) if is_long else items.append(added[0])
+    return items.insert(at, added[0]) if at else items.appendleft(added[0])

@@ -15,7 +15,7 @@
 # On the way, the review lists the places that have got containers. After the commit, the journal's
 # own references are gone, and `settle` adopts those values (_keyspace_adoption.pxi).
 #
-# Uses _keyspace_homes.pxi, _keyspace_logs.pxi, _keyspace_digest.pxi and _keyspace_storable.pxi.
+# Uses _keyspace_finder.pxi, _keyspace_logs.pxi, _keyspace_digest.pxi and _keyspace_storable.pxi.
 
 cdef enum:
     PLAIN_TUPLE_VALUES_MAX = 64  # a larger tuple is treated like a list
@@ -58,11 +58,11 @@ class _Unstorable(Exception):
 
 
 cdef u64 place_digest(object key) except? 0:
-    """Equal keys have one digest, since a handler may reach the key 1 as True or 1.0."""
+    """Equal keys have one digest, since a handler may reach the key (1,) as `Seat(True)`."""
     cdef u64 state = IS_TUPLE
     if PyUnicode_Check(key) or PyBytes_Check(key):
         return digest_value(key, WHOLE)
-    if type(key) is tuple:
+    if PyTuple_Check(key):
         for part in <tuple> key:
             state = mixed(state, place_digest(part))
         return state
@@ -75,7 +75,7 @@ cdef u64 place_digest(object key) except? 0:
 @cython.final
 @cython.internal
 @cython.no_gc
-cdef class Review:
+cdef class Review(Finder):
     """`depth` is always the number of containers around the value that a method looks at."""
 
     cdef object checker
@@ -210,8 +210,8 @@ cdef class Review:
                 path = mixed(path + home.ordinal, place_digest(<object> <PyObject*> home.place))
             elif above != NULL and is_sequence(<object> home.parent):
                 log = None if above.log == NULL else <ListLog> above.log
-                at = -1 if log is None else log.old_index_of(container, home)
-                at = ~at if at >= 0 else index_in(<object> home.parent, container, home)
+                at = self.old_index_in(log, container, home)
+                at = ~at if at >= 0 else self.index_in(<object> home.parent, container, home)
                 path = mixed(path + home.ordinal, at)
             if above == NULL or above.parent == NULL:
                 break
@@ -264,16 +264,16 @@ cdef class Review:
         cdef u64 digest
         if home == NULL or home.parent != <PyObject*> log.target:
             return 0
-        if type(log) is ListLog and (<ListLog> log).old_index_of(part.target, home) >= 0:
+        if type(log) is ListLog and self.old_index_in(<ListLog> log, part.target, home) >= 0:
             return 0
-        place = place_in_parent(part.target, home)
+        place = self.place_of(part.target, home)
         if place is _nothing:
             return 0
-        value = log.target[place]
+        value = self.indexable(log.target)[place]
         if log.is_changed and type(log) is not ListLog:
             if (<DictLog> log).list_old_values().get(place, value) is not value:
                 return 0
-        digest = self.changes(part, depth + tuples_around(value, part.target))
+        digest = self.changes(part, depth + self.tuples_around(value, part.target))
         return mixed(place_digest(place) + home.ordinal, digest) if digest else 0
 
     cdef u64 list_changes(self, ListLog log, int depth) except? 0:
@@ -329,6 +329,7 @@ cdef class Review:
         """Adopt the new values. A container that we still held would seem shared."""
         cdef Adoption adoption = Adoption.__new__(Adoption)
         adoption.is_new, adoption.has_enums = True, self.has_enums
+        self.forget()
         self.places.reverse()
         while self.places:
             container, place = self.places.pop()

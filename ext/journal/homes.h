@@ -120,6 +120,11 @@ static PyObject *new_guarded_method(PyObject *plain, PyObject *noting) {
     return (PyObject *) both;
 }
 
+/* Python clears this slot for a class with `__iadd__`, and `operator.iconcat` would then copy. */
+static void concat_in_place(PyObject *kind) {
+    ((PyTypeObject *) kind)->tp_as_sequence->sq_inplace_concat = PyNumber_InPlaceAdd;
+}
+
 /* Make the instances of a class of ours leave the table when they are freed. */
 static void remove_entries_of(PyObject *kind) { ((PyTypeObject *) kind)->tp_finalize = remove_entry; }
 

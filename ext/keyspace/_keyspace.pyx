@@ -37,7 +37,7 @@ key, can inline the dict's functions. `tests/repo/test_layers.py` checks which m
 
     undoing changes          journal, logs, transaction
     hearing of them          barrier, lists, heaps, audit
-    knowing where they are   homes, adoption
+    knowing where they are   homes, finder, adoption
     checking them            review
 
 `ext/legacy` checks write handlers below level 12, which have no journal, and the values that those
@@ -187,6 +187,7 @@ include "_keyspace_data.pxi"
 # The journal
 include "_keyspace_homes.pxi"
 include "_keyspace_logs.pxi"
+include "_keyspace_finder.pxi"
 include "_keyspace_adoption.pxi"
 include "_keyspace_barrier.pxi"
 include "_keyspace_lists.pxi"

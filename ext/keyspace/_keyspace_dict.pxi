@@ -8,7 +8,7 @@ cdef class PackedDict(GrowingDict):
     """After `pack`, this dict keeps rarely used collections packed, and unpacks them on access.
 
     It checks and reports nothing. Its subclass `Keyspace` does, and hears from this part only
-    through the first five methods.
+    through the first six methods.
     """
 
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
@@ -28,6 +28,10 @@ cdef class PackedDict(GrowingDict):
 
     cdef int note_created(self, object key) except -1:
         """A view has put a new key."""
+        return 0
+
+    cdef int note_converted(self, object key, object old) except -1:
+        """The container at a key has taken over the parts of `old`."""
         return 0
 
     cdef int note_decoded(self, Py_ssize_t size_bytes) except -1:
@@ -90,7 +94,8 @@ cdef class PackedDict(GrowingDict):
         # two references: the dict's, and `value`.
         if packed is None or refs_of(found) > 2 or PyDict_GetItemWithError(self, key) != found:
             return 0
-        return self.insert(key, packed)
+        self.insert(key, packed)
+        return 0 if is_packed(<PyObject*> packed) else self.note_converted(key, value)
 
     def cool_some(self, Py_ssize_t steps, /):
         """Pack up to `steps` surplus collections. Returns whether another call is worthwhile."""

@@ -4,15 +4,13 @@ The wrapper finds the problem (`ext/journal/_keyspace_transaction.pxi`). If one 
 leaves the handler, the journal undoes its write.
 """
 
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB
 from pyraft_fast._native._keyspace import storable_key, storable_with_enums
-from pyraft_fast._store.copies import copy_other
 from pyraft_fast._store.full_checks import name_of
 from pyraft_fast._store.mistakes import ASSIGNED_HASH, DROPPED_EXPIRY, KEPT_FIELD_EXPIRY, KEY_TYPE
 from pyraft_fast._store.store import Key, Store
-from pyraft_fast._store.types import ExpiringHash
 from pyraft_fast._store.unstorable import SHOWN_MAX, fault_of, kind_of_key
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import SURELY_NOT, RaftException
@@ -20,9 +18,6 @@ from pyraft_fast.errors import SURELY_NOT, RaftException
 
 class HandlerChecker:
     """The callbacks of one handler's wrapper."""
-
-    # The wrapper copies plain lists, dicts and tuples itself, and calls this for other types.
-    copy = staticmethod(copy_other)
 
     def __init__(self, store: Store, handler: str | None) -> None:
         self._store = store
@@ -50,12 +45,6 @@ class HandlerChecker:
             except UnicodeEncodeError:
                 pass
         return self.refuse_value(key, value)
-
-    def with_deadlines_of(self, fields: ExpiringHash, copy: dict[Any, Any]) -> dict[Any, Any]:
-        """Give the copy that replaces a hash at its key the deadlines of that hash's fields."""
-        flat = fields.flat()
-        flat[1::3] = [copy[name] for name in flat[::3]]
-        return ExpiringHash.of_flat(flat)
 
     def promises_no_effect(self, error: BaseException) -> bool:
         """Whether an error, such as TRYAGAIN, tells a client that it may safely retry."""

@@ -67,6 +67,9 @@ class Backlogs(Kind):
         while await self.think(0.05):
             answer = await client.ask("regret", "x")
             self.require(answer is not None, "a handler that fails changes nothing")
+            if self.random.random() < 0.2:
+                answer = await client.ask("browse")
+                self.require(answer is not None, "nobody sees the changes of a read")
 
     async def _stamp(self) -> None:
         """Send scripts and handlers together, so that they share an entry."""

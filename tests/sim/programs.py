@@ -10,7 +10,7 @@ from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.versions import version
 from pyraft_fast._store import rules
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.raft import Key, write_handler
+from pyraft_fast.raft import Key, read_handler, write_handler
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
@@ -120,6 +120,19 @@ def regret(node: Any, words: Any) -> Any:
     return 1
 
 
+@read_handler
+def browse(node: Any) -> int | None:
+    """A read that spoils what `regret` has stored. It returns None if anything else sees that."""
+    ledger = node.data.get("counts", {})
+    if any(len(counts) != 1 for counts in ledger.values()):
+        return None
+    for name in list(ledger)[::2]:
+        ledger.pop(name).clear()
+    for counts in ledger.values():
+        counts.append({"unstorable"})
+    return 1 if node.call("hlen", "counts") in (0, 80) else None
+
+
 HANDLERS = (
     {"own": first},
     {"own": second},
@@ -132,6 +145,7 @@ COMMON_HANDLERS = {
     "advance": advance,
     "note_time": note_time,
     "regret": regret,
+    "browse": browse,
 }
 PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers

@@ -40,6 +40,7 @@ from pyraft_fast._native._keyspace import (
     storable_with_enums,
 )
 from pyraft_fast._store import rules
+from pyraft_fast._store.copies import copy_other
 from pyraft_fast._store.full_checks import WAY_OUT, name_of
 from pyraft_fast._store.handler_checker import HandlerChecker
 from pyraft_fast._store.handler_warnings import HAS_KEPT_CHANGES
@@ -70,6 +71,9 @@ REPLACED_LIST: Final = (
 
 class OldChecker(HandlerChecker):
     """The callbacks of one handler's wrapper: questions about the level, warnings and errors."""
+
+    # The wrapper copies plain lists, dicts and tuples itself, and calls this for other types.
+    copy = staticmethod(copy_other)
 
     def __init__(self, store: Store, handler: str | None) -> None:
         super().__init__(store, handler)
@@ -143,7 +147,9 @@ class OldChecker(HandlerChecker):
         """Give the copy that replaces a hash at its key the deadlines of that hash's fields."""
         if self._store.level < rules.COPIED_FIELD_DEADLINES:
             return copy
-        return super().with_deadlines_of(fields, copy)
+        flat = fields.flat()
+        flat[1::3] = [copy[name] for name in flat[::3]]
+        return ExpiringHash.of_flat(flat)
 
     def warn_of_assigned_hash(self, key: Key) -> None:
         """Warn that an assignment has copied an `ExpiringHash`, or removed its deadlines."""

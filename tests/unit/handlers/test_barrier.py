@@ -2,6 +2,7 @@
 
 import copy
 import threading
+from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
@@ -12,6 +13,7 @@ import pytest
 from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import RaftException
+from tests.support.thresholds import using
 from tests.unit.handlers.journaled import Node
 from tests.unit.handlers.outside import in_callback, in_read, in_thread
 
@@ -140,6 +142,40 @@ def test_a_later_change_to_a_kept_container_stays_out_of_the_data(
     assert node.data[key] == USERS
 
 
+def fail(node, statements):
+    with pytest.raises(ZeroDivisionError):
+        node.write(f"{statements}; 1 / 0")
+
+
+@pytest.mark.parametrize(
+    "move",
+    [
+        lambda node: node.run("rpush", "jobs", "x"),
+        lambda node: node.run("rpush", "jobs", "x") and node.data.cool_some(9),
+        lambda node: node.run("swapdb", "0", "1"),
+        lambda node: node.write("node.call('rename', 'jobs', 'work')"),
+        lambda node: fail(node, "data['jobs'] = 1"),
+        lambda node: fail(node, "node.call('rpush', 'jobs', 1); data['jobs']"),
+    ],
+)
+def test_a_record_that_a_read_has_cached_stays_private_after_its_list_has_moved(move):
+    with using({"idle_long_list_min": 2, "list_block_elements": 2}):
+        node, cache = Node(warm_max=0), []
+        node.write("data['jobs'] = [{'log': []}, {}, {}]")
+        in_read(node, lambda: cache.append(node.data["jobs"][0]))
+        move(node)
+        before = node.state()
+        in_read(node, lambda: cache[0]["log"].append(1))
+        assert (cache, node.state()) == ([{"log": [1]}], before)
+
+
+def test_a_command_is_undone_inside_a_dict_that_a_failed_write_has_converted(node):
+    before = node.state()
+    fail(node, "node.call('hexpire', 'users', 9, 'fields', 1, 'bob'); data['users']")
+    fail(node, "node.call('tset', 'users/ann', 'hash', 2)")
+    assert node.state() == before
+
+
 @pytest.mark.parametrize("is_changed_later", [False, True])
 def test_a_removed_record_is_checked_again_when_it_comes_back(node, is_changed_later):
     def take(node, words):
@@ -184,6 +220,33 @@ def test_the_outcome_tells_where_each_record_has_moved():
         *(f"data['c'] = {pair}" for pair in ("c[1], c[0]", "c[0], c[1]")),
     ]
     assert len({*map(outcome, moves)}) == len(moves)
+
+
+def test_the_outcome_does_not_depend_on_how_a_key_is_spelled():
+    def outcome(key):
+        node = Node()
+        node.write("data['seats'] = {('a', 1): None}")
+        node.write(lambda node, words: node.data["seats"].update({key: []}))
+        first = node.store.outcome.take()[0]
+        node.write("data['seats']['a', 1].append(1)")
+        return first, node.store.outcome.take()[0]
+
+    assert outcome(("a", 1)) == outcome(namedtuple("Seat", "row number")("a", True))
+
+
+@pytest.mark.parametrize("make", ["tuple", "list"])
+def test_the_records_of_a_long_tuple_or_list_are_found_after_others_have_gone(make):
+    def result(restarts):
+        node = Node()
+        node.write(f"data['all'] = {{'rows': {make}({{'n': n}} for n in range(900))}}")
+        node.run("rpush", "queue", *({"n": number} for number in range(10_900)))
+        node.write("del data['queue'][400:800]; del data['queue'][:7]")
+        node = node.reloaded() if restarts else node
+        node.write("for row in (*data['all']['rows'], *data['queue']): row['n'] = [Color.RED]")
+        node.check_unshared()
+        return node.state(), node.store.outcome.take()[0]
+
+    assert result(restarts=True) == result(restarts=False)
 
 
 def test_a_change_that_is_taken_back_is_not_in_the_outcome():

@@ -103,6 +103,7 @@ def test_a_shared_part_is_copied_and_an_enum_replaced_at_any_size(node, count):
         "[type(one) for one in (copy.copy(users), copy.deepcopy(jobs), users | {}, jobs + [])]",
         "[users == dict(users), jobs == list(jobs), (1, users[1]) in users.items()]",
         "operator.iadd(mine := [], jobs) is mine",
+        "operator.iconcat(jobs, [1]) is jobs",
         "[type(users) is dict, type(jobs) == list, {list: 1}[type(jobs)], type(jobs).__name__]",
     ],
 )
