@@ -17,6 +17,7 @@ from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.pem import CERTIFICATE, KEY, Certificate, PemFile
 from pyraft_fast._security.reloadable import Reloadable
+from pyraft_fast._security.tls import client_context, new_context
 from pyraft_fast.errors import ConfigError
 
 CHAIN_LENGTH_MAX: Final = 8
@@ -44,8 +45,8 @@ class Contexts:
         self._authority = PemFile(authority) if authority else None
         self._password = settings.tls_key_file_pass or ""
         self._versions, self._ciphers = settings.tls_protocols.split(), settings.tls_ciphers
-        self.server = self._context(ssl.PROTOCOL_TLS_SERVER)
-        self.client = self._context(ssl.PROTOCOL_TLS_CLIENT)
+        self.server = self._context(is_server=True)
+        self.client = self._context(is_server=False)
         self._load_certificate(self.server)
         files = [self._cert, self._authority] if self._authority else [self._cert]
         own, *issuers = (certificate for file in files for certificate in file.certificates())
@@ -87,10 +88,9 @@ class Contexts:
             return f"{self._cert.name} is not for servers: its extendedKeyUsage lacks serverAuth"
         return f"{self._cert.name} is not trusted by {self._authority.name}: {reason_of(error)}"
 
-    def _context(self, kind: ssl._SSLMethod) -> ssl.SSLContext:
-        context = ssl.SSLContext(kind)
+    def _context(self, *, is_server: bool) -> ssl.SSLContext:
+        context = new_context(is_server=is_server)
         context.check_hostname = False
-        context.options |= ssl.OP_NO_RENEGOTIATION  # it costs a node more than the peer that asks
         versions = [ssl.TLSVersion[name.replace(".", "_")] for name in self._versions]
         context.minimum_version, context.maximum_version = versions[0], versions[-1]
         if self._ciphers:
@@ -134,7 +134,7 @@ class Contexts:
         if reason not in (None, "PEM_LIB"):
             return f"{cert.name} and {key.name} cannot be used: {reason_of(error)}"
         try:
-            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cert.name)
+            client_context(cert.name)
         except OSError:
             return f"{cert.name} has a damaged certificate"
         if not key.is_encrypted:
@@ -150,7 +150,7 @@ class ClientContexts(Contexts):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         # A context of its own, or a client could resume a session that needed no certificate.
-        self._strict = self._context(ssl.PROTOCOL_TLS_SERVER)
+        self._strict = self._context(is_server=True)
         self._strict.verify_mode = ssl.CERT_REQUIRED
         self._load_certificate(self._strict)
 
@@ -183,7 +183,7 @@ class NodeContexts(Contexts):
             self.client.verify_mode = ssl.CERT_NONE
 
     def _verify_both_ways(self, settings: Settings) -> None:
-        showing = self._context(ssl.PROTOCOL_TLS_CLIENT)
+        showing = self._context(is_server=False)
         self._load_certificate(showing)
         self.server.verify_mode = ssl.CERT_REQUIRED
         error = _handshake(self.server, showing)

@@ -21,10 +21,11 @@ from pyraft_fast._config.urls import (
     parse_unix_url,
     parse_url,
 )
+from pyraft_fast._security.tls import client_context
 from pyraft_fast.errors import ConfigError
 
 DEFAULT_HOST: Final = "127.0.0.1"
-TLS_OPTIONS: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+TLS_OPTIONS: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile", "ssl_check_hostname")
 
 
 class ParsedAddresses(NamedTuple):
@@ -50,7 +51,7 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
         raise ConfigError("name at least one member, as in Client('127.0.0.1:5010')")
 
     found = ParsedAddresses([])
-    files: dict[str, str] = {}
+    options: dict[str, str] = {}
     has_tls = tls is not None
     for text in listed:
         if text.startswith(("/", "unix:/")) and not text.startswith(UNIX):
@@ -70,12 +71,12 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
             database=found.database if url.database is None else url.database,
         )
         has_tls |= url.scheme in TLS_SCHEMES
-        files |= url.options
-    if files and not has_tls:
+        options |= url.options
+    if options and not has_tls:
         raise ConfigError(
-            f"an address has {', '.join(files)}, but redis:// is not encrypted: write rediss://"
+            f"an address has {', '.join(options)}, but redis:// is not encrypted: write rediss://"
         )
-    return found._replace(context=_context(tls, files)) if has_tls else found
+    return found._replace(context=_context(tls, options)) if has_tls else found
 
 
 def read_member(text: str) -> Address:
@@ -100,16 +101,21 @@ def _split(text: str) -> list[str]:
     return members
 
 
-def _context(tls: ssl.SSLContext | str | None, files: dict[str, str]) -> ssl.SSLContext:
-    """Build the TLS context. The `tls` argument takes precedence over the `files` in URLs."""
+def _context(tls: ssl.SSLContext | str | None, options: dict[str, str]) -> ssl.SSLContext:
+    """Build the TLS context. The `tls` argument takes precedence over the `options` in URLs."""
     if isinstance(tls, ssl.SSLContext):
         return tls
-    authority = tls or files.get("ssl_ca_certs")
+    checks_name = options.get("ssl_check_hostname", "true").lower()
+    if checks_name not in ("true", "false"):
+        raise ConfigError("the option ssl_check_hostname must be true or false")
+    authority = tls or options.get("ssl_ca_certs")
+    cert, key = options.get("ssl_certfile"), options.get("ssl_keyfile")
     try:
-        context = ssl.create_default_context(cafile=authority)
-        if "ssl_certfile" in files:
-            context.load_cert_chain(files["ssl_certfile"], files.get("ssl_keyfile"))
+        context = client_context(authority)
+        if cert:
+            context.load_cert_chain(cert, key)
     except OSError as error:
-        named = ", ".join(filter(None, {authority, *files.values()}))
+        named = ", ".join(filter(None, (authority, cert, key)))
         raise ConfigError(f"TLS cannot be used with {named}: {error}") from None
+    context.check_hostname = checks_name == "true"
     return context

@@ -39,7 +39,8 @@ LAYERS: dict[str, set[str]] = {
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
     "_calling.snapshots": {"_commands", "_ipc", "_storage", "machines"},
     "_calling": {"_commands", "_config", "_ipc", "machines", "protocol"},
-    "client": {"_calling", "_commands", "_config", "_calling.snapshots", "machines", "protocol"},
+    "client": {"_calling", "_commands", "_config", "_calling.snapshots", "machines", "protocol"}
+    | {"_security"},
     "_server": SERVER | {"_calling", "_server.groups", "common", "worker"},
     "_server.groups": SERVER - {"_ipc"} | {"_calling"},  # the server gives it a replica
     "_server.shared_node": SERVER | {"_calling", "_server", "machines"},

@@ -18,6 +18,7 @@ from pyraft_fast._config.address import (
 )
 from pyraft_fast._config.files.described import DescribedNode
 from pyraft_fast._config.passwords import passwords_in, read_password_file, trim
+from pyraft_fast._security.tls import client_context
 from pyraft_fast.errors import ConfigError
 
 LOOPBACK: Final = "127.0.0.1"
@@ -83,7 +84,7 @@ class LocalNode:
         self._node.use("tls_port", "TLS")
         cert, key, authority = (values.get(f"tls_{one}_file") for one in ("cert", "key", "ca_cert"))
         try:
-            context = ssl.create_default_context(cafile=authority)
+            context = client_context(authority)
             if cert:  # the authority is the clients', and need not have signed for the node
                 context.load_verify_locations(cert)
             if cert and values.get("tls_auth_clients") != "no":
