@@ -11,7 +11,7 @@ COMMANDS: Final = Commands("cluster")
 
 
 @COMMANDS.local(
-    "RAFT.PURGE <REMAINS|STATUS|START index>",
+    "RAFT.PURGE <SCRIPTS|REMAINS|STATUS|START index>",
     "0.11.0",
     "Removes deleted data from this node's files, for pyraft-fast purge.",
     words_max=3,
@@ -20,6 +20,8 @@ COMMANDS: Final = Commands("cluster")
 )
 def do_purge(node: AdminHost, words: Words) -> Future:
     step = option(words[1]), len(words)
+    if step == ("SCRIPTS", 2):  # for an operator, who may lack SCRIPT FLUSH
+        return node.request_async("script", "flush")
     if step == ("REMAINS", 2):
         return node.engine.requests.survey_remains()
     if step == ("STATUS", 2):

@@ -121,7 +121,7 @@ class Roll:
         try:
             return ask(self._named, member.address, *words)
         except RaftException as error:
-            is_old = words[:2] == ("RAFT.PURGE", "REMAINS") and str(syntax_error()) in str(error)
+            is_old = words[0] == "RAFT.PURGE" and str(syntax_error()) in str(error)
             self.fail(member, "its release is too old; upgrade it" if is_old else str(error))
             return None
 
@@ -177,7 +177,7 @@ def _flush_scripts(roll: Roll) -> None:
     """Empty each group's cache of scripts, whose texts may have data in them."""
     members = sorted(roll.reached, key=lambda member: member.is_leader)
     for member in {member.cluster: member for member in members}.values():
-        roll.ask(member, "SCRIPT", "FLUSH")
+        roll.ask(member, "RAFT.PURGE", "SCRIPTS")
 
 
 def _lasting_remains(roll: Roll, progress: ProgressLine) -> Survey:
