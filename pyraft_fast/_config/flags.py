@@ -111,6 +111,8 @@ class FlagParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the message, and exit with status 2."""
+        if bare := re.fullmatch(r"argument (--[\w-]+): expected one argument", message):
+            message += f"; if that begins with a dash, write {bare[1]}=VALUE"
         hint = "" if "?" in message else f" (see {self.help_flag})"  # "did you mean ...?" is enough
         self.exit(2, f"{self.prog}: {message}{hint}\n")
 

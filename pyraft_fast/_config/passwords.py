@@ -43,6 +43,16 @@ def check_text(text: str, what: str) -> str:
     return text
 
 
+def refuse_path(text: str, what: str, directive: str) -> None:
+    """Raise ConfigError if `text` was meant for `directive`, which takes the name of a file."""
+    if os.path.isfile(trim(text)):
+        variable = f"PYRAFT_FAST_{directive.upper().replace('-', '_')}"
+        raise ConfigError(
+            f"{what} is the name of a file, which anybody could guess; to read that file, use "
+            f"--{directive} or {variable}"
+        )
+
+
 def lines_of(text: str) -> list[str]:
     """The lines that are not blank, each of them trimmed."""
     return [line for line in map(trim, text.splitlines()) if line]

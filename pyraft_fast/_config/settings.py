@@ -46,7 +46,7 @@ from pyraft_fast._config.address import (
     split_list,
     without_url,
 )
-from pyraft_fast._config.passwords import check_text, read_password_file, trim
+from pyraft_fast._config.passwords import check_text, read_password_file, refuse_path, trim
 from pyraft_fast._config.syntax import Directive
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.read_level import parse_level
@@ -304,6 +304,7 @@ def _password(value: object) -> str:
     """Read a password. An empty one usually comes from a variable that was not set."""
     if not trim(_text(value)):
         raise ConfigError("the password is empty; leave it out to let everybody in")
+    refuse_path(_text(value), "the password", "requirepass-file")
     return check_text(_text(value), "the password")
 
 
@@ -345,6 +346,10 @@ def _setting(usage: str, *details: Any, default: object = None, **options: Any) 
     """
     flag, _, value = usage.partition(" ")
     return field(default=default, metadata={"setting": Setting(flag, value, *details, **options)})
+
+
+# The fields that the consensus process needs, and the constructor does not take.
+INTERNAL_FOR_CONSENSUS: Final = ("load", "redis_refusal", "segment_bytes", "admits_no_nodes")
 
 
 @dataclass(repr=False)  # it holds passwords
@@ -486,7 +491,7 @@ class Settings:
     password: str | None = _setting(
         "--requirepass PASSWORD",
         "password that clients must give; visible in ps, so prefer the next flag. On this node, "
-        "it is a password of the user `default` in addition to any that the cluster has",
+        "it is the only password of the user `default`",
         _password,
         "requirepass",
         lambda word: "(set)" if word else "",
@@ -857,6 +862,8 @@ class Settings:
     # Why data of Redis in the folder keep this node from founding an empty cluster.
     redis_refusal: str = field(default="", init=False)
     alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
+    machines_of_group_0: Sequence[str] = field(default=(), init=False)  # names, in other groups
+    admits_no_nodes: bool = field(default=False, init=False)  # see `close_port_for_nodes`
     # Values from CONFIG SET for parameters that only Redis has (`_commands.admin.parameters`).
     hints: dict[str, str] = field(default_factory=dict, init=False)
     # CONFIG SET calls this after it has changed some fields.
@@ -900,6 +907,15 @@ class Settings:
         self.redis_files = redis_files
         self.redis_refusal = redis_refusal
 
+    def leave_machines_to_group_0(self) -> None:
+        """Run no machines or leader tasks. Users' rules may still name the machines."""
+        self.machines_of_group_0 = [machine.machine_name for machine in self.machines]
+        self.machines = self.leader_tasks = ()
+
+    def close_port_for_nodes(self) -> None:
+        """Let no node connect without a secret, not even from this host."""
+        self.admits_no_nodes = True
+
     def _check_together(self) -> None:
         """Raise ConfigError for values that are valid by themselves, but do not fit together."""
         if len(self.others) > MEMBERS_MAX:
@@ -942,6 +958,7 @@ class Settings:
         """Raise ConfigError if the settings for TLS and the secret do not fit together."""
         if self.cluster_secret is not None and self.cluster_secret_file is not None:
             raise ConfigError("give the cluster secret either directly or in a file, not both")
+        refuse_path(self.cluster_secret or "", "the cluster secret", "cluster-secret-file")
         if self.tls_port == self.port + 1:
             raise ConfigError(
                 f"port {self.tls_port} is for nodes; start with --tls-port {self.port}, or with "
@@ -1001,7 +1018,8 @@ class Settings:
     @property
     def lacks_secret(self) -> bool:
         """Whether this node has no cluster secret, and the operator has not waived it."""
-        return not (self.has_secret or self.insecure or self.accept_unproven)
+        is_waived = self.insecure or self.accept_unproven
+        return self.admits_no_nodes or not (self.has_secret or is_waived)
 
     @property
     def commit_at_once(self) -> bool:
@@ -1049,14 +1067,13 @@ class Settings:
         """
         names = [name for name, setting in SETTINGS.items() if not setting.secret]
         # It needs these two secrets, because it makes the connections to the other nodes.
-        names += ["cluster_secret", "tls_key_file_pass", "load", "redis_refusal", "segment_bytes"]
-        return {name: getattr(self, name) for name in (*names, "is_unix_only")}
+        names += ["cluster_secret", "tls_key_file_pass", "is_unix_only", *INTERNAL_FOR_CONSENSUS]
+        return {name: getattr(self, name) for name in names}
 
     @classmethod
     def from_serving(cls, given: Mapping[str, Any]) -> Settings:
         """Rebuild and check the settings that `for_consensus` has given. Raises ConfigError."""
-        # The constructor does not take these.
-        own = {"load", "redis_refusal", "segment_bytes"} & set(given)
+        own = set(INTERNAL_FOR_CONSENSUS) & set(given)
         try:
             settings = cls(**{name: value for name, value in given.items() if name not in own})
         except TypeError as error:

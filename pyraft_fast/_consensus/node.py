@@ -47,7 +47,7 @@ from pyraft_fast._consensus.membership.id_claims import IdClaims
 from pyraft_fast._consensus.membership.idle_data import refusal_to_found
 from pyraft_fast._consensus.membership.join import Bootstrap, Join, Joiner, Probe, ProbeReply
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
-from pyraft_fast._consensus.membership.other_hosts import refuse_other_hosts
+from pyraft_fast._consensus.membership.other_hosts import refuse_strangers
 from pyraft_fast._consensus.membership.relocation import Relocation
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
@@ -212,7 +212,7 @@ class ConsensusNode:
         await self._relocation.begin(raft.membership, raft.incarnation)
         if settings.lacks_secret:
             others = (one.addr for one in raft.membership.members if one.nid != settings.nid)
-            await refuse_other_hosts(filter(self._relocation.allows, others))
+            await refuse_strangers(settings, filter(self._relocation.allows, others))
 
         for note in recovered.warnings:
             self.log(logging.WARNING, note)

@@ -330,8 +330,6 @@ def _complete(
     args.raft_redis_refusal = settings.redis_refusal
     if file is None:
         return settings, []
-    if (secret := directives.protect_peer_port(file, settings)) is not None:
-        args.cluster_secret = settings.cluster_secret = secret
     directives.check_folder(file, settings)
     return settings, file.warnings
 

@@ -20,7 +20,7 @@ def _join_group(settings: Settings) -> None:
             "node belongs to one group, so name it with --group"
         )
     if settings.group_number:  # all groups run the same program, and these stay in group 0
-        settings.machines = settings.leader_tasks = ()
+        settings.leave_machines_to_group_0()
 
 
 def _add_zookeeper(settings: Settings, port: int) -> None:

@@ -21,7 +21,6 @@ class Reloadable[T]:
 
     `check(old, new)` raises ConfigError to refuse a new value. `warn` gets a line for each change.
     `known` is a value that was loaded earlier. With it, the first load counts as a reload.
-    With `retries_at_once`, refused files are read again at every look, even if they are unchanged.
     """
 
     def __init__(
@@ -32,14 +31,12 @@ class Reloadable[T]:
         files: Callable[[], Sequence[str | None]],
         warn: Callable[[str], None],
         known: T | None = None,
-        retries_at_once: bool = False,
     ) -> None:
         self._what = what
         self._load = load
         self._check = check
         self._files = files
         self._warn = warn
-        self._retries_at_once = retries_at_once
         self._names = files()  # CONFIG SET may name others
         self._stamps = self._stat_files()
         self._value = load() if known is None else known
@@ -55,7 +52,7 @@ class Reloadable[T]:
         if now - self._polled >= POLL_SECONDS or names != self._names:
             self._polled, self._names = now, names
             stamps = self._stat_files()
-            is_due = self._retries_at_once or now - self._tried >= RETRY_SECONDS
+            is_due = now - self._tried >= RETRY_SECONDS
             if stamps != self._stamps or (self._problem and is_due):
                 self._stamps, self._tried = stamps, now
                 self._reload()

@@ -103,6 +103,14 @@ def secret_missing(address: str) -> str:
     return f"the member at {address} is on another host, which needs a cluster secret; {ADD_SECRET}"
 
 
+def login_bypassed(port: int) -> str:
+    """Say why a node with a password or users will not work with others without a secret."""
+    return (
+        f"clients must log in at port {port}, but without a cluster secret anybody could join as a "
+        f"node at port {port + 1}; {ADD_SECRET} on nodes that list their members with -e"
+    )
+
+
 def new_nonce() -> bytes:
     """Draw this side's nonce for one connection."""
     return CAN_BIND + os.urandom(NONCE_BYTES - len(CAN_BIND))

@@ -1,4 +1,4 @@
-"""Marked data provoke each warning that a program can cause. No open route may show a mark."""
+"""Marked data provoke each warning that a program can cause. The figures must show no mark."""
 
 import contextlib
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.e2e.http_client import ask, login
 MARK = "MARKED"
 SECRET = f"{MARK}_HIDDEN"  # not even for those who may read the data
 PASSWORD = "long-enough-password"
-LOGIN = login("default", PASSWORD)
+LOGIN, VISITOR = login("default", PASSWORD), login("visitor", "word")
 STATE = "/state.json?machine=people&part=timers"
 PRIVATE = ("/errors.json", "/keys.json", "/slow.json")
 ROUTES = (*PAGE, "/livez", "/readyz", "/serving", "/leader", "/metrics", "/status.json")
@@ -87,7 +87,12 @@ class Page:
         program = node.folder.with_suffix(".py")
         program.write_text(PROGRAM)
         node.program = [str(program)]
-        node.start("--http", f":{self.port}", "--requirepass", PASSWORD, *flags)
+        node.env = {
+            "PYRAFT_FAST_REQUIREPASS": PASSWORD,
+            "PYRAFT_FAST_USER": "visitor on >word +info",
+            "PYRAFT_FAST_CLUSTER_SECRET": "0123456789abcdef",
+        }
+        node.start("--http", f":{self.port}", *flags or ("--expect", "1"))
 
     def wait_ready(self) -> None:
         eventually(lambda: ask(self.port, "/readyz")[0] == 200, what=self.node.text)
@@ -101,10 +106,10 @@ class Page:
         self.node.start(env={"RELEASE": release})
 
     def shows(self, text: str) -> None:
-        """Wait until a visitor without a login sees the text, and check all that they see."""
+        """Wait until a user who may only call INFO sees the text, and check all that they see."""
 
         def look() -> bool:
-            seen = str([ask(self.port, path) for path in (*ROUTES, STATE, *PRIVATE)])
+            seen = str([ask(self.port, path, **VISITOR) for path in (*ROUTES, STATE, *PRIVATE)])
             assert MARK not in seen.upper()
             return text in seen
 

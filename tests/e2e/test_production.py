@@ -68,7 +68,7 @@ cd "$(dirname "$0")"
   "$(date +%F).backup"
 END
 sh backup.sh
-curl -fsS http://localhost:8010/metrics
+curl -fsS -u "operator:$(cat operator.password)" http://localhost:8010/metrics
 """
 
 

@@ -14,7 +14,7 @@ import redis
 
 from pyraft_fast import cli
 from pyraft_fast.client import AsyncClient, Client
-from tests.e2e.cluster import PATIENT, Cluster, Node, connect, eventually, free_port
+from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, connect, eventually, free_port
 from tests.support.certificates import Authority
 from tests.support.peers import require_program
 
@@ -70,6 +70,30 @@ def test_a_cluster_gets_a_secret_while_it_serves(tmp_path: Path) -> None:
             assert (info["raft_links"], info["raft_links_unproven"]) == ("secret", "")
     finally:
         made.cleanup()
+
+
+def test_a_password_closes_the_port_for_nodes(nodes: Callable[..., Node]) -> None:
+    own, guest = nodes("own").start("--requirepass", "sesame", "--insecure"), nodes("guest")
+    eventually(lambda: own.client(password="sesame").set("card", 4111), what=own.text)
+    guest.start("-e", own.addr, "--observer")
+    eventually(lambda: "has no cluster secret" in guest.text(), what=guest.text)
+    assert not own.client(password="sesame").info("raft")["raft_observers"]
+
+
+def test_a_first_node_that_gets_a_password_asks_for_a_secret(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    """Only its files say that it has another member."""
+    first, second = nodes("1").start(), nodes("2")
+    second.start("-e", first.addr)
+    eventually(lambda: first.info()["raft_voters"] == "1,2", what=second.text)
+    first.stop()
+    assert first.start("--requirepass", "sesame").process.wait(WAIT_SECONDS) != 0
+    assert "anybody could join as a node" in first.text()
+
+    (tmp_path / "secret").write_text(SECRET)
+    first.start(*first.flags, "--cluster-secret-file", "secret", "--accept-unproven")
+    eventually(lambda: first.client(password="sesame").set("key", 1), what=first.text)
 
 
 def test_a_stranger_does_not_join_and_a_node_with_the_secret_does(

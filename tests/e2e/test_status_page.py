@@ -72,6 +72,14 @@ def visit(browser: Browser, url: str, width: int) -> None:
     browser.shows("#name", "Node")
 
 
+def visit_and_cancel_the_prompt(browser: Browser, url: str, width: int) -> None:
+    browser.open(url)
+    browser.resize(width)
+    browser.shows("#refused", "Log in first")
+    eventually(lambda: browser.evaluate("true") and browser.prompts == 1)
+    assert not browser.text("main") and not browser.text("#visitor")
+
+
 def cell(node: Node, column: int) -> str:
     return f"#members tr:nth-child({node.nid}) td:nth-child({column})"
 
@@ -299,13 +307,8 @@ def test_keys_and_slow_commands_obey_the_users_rules(
         for name, rules in users.items():
             client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
 
-    visit(browser, shop.url(node), width)
-    browser.shows("#keys-message", "Log in first")
-    browser.shows("#slow-message", "Log in first")
-    assert browser.text("#keys-login") == browser.text("#slow-login") == "Log in"
-    assert "shop:open" not in browser.text("body")
-
-    browser.log_in("#keys-login", "clerk", "word")
+    visit_and_cancel_the_prompt(browser, shop.url(node), width)
+    browser.log_in("#refused button", "clerk", "word")
     shows_keys(browser, "shop:open")
     browser.shows("#slow", "ORDERS.UNLOCK")
     assert browser.texts("#slow td:first-child")[:2] == ["REPORT", "REPORT shop:open"]
@@ -331,13 +334,10 @@ def test_one_login_serves_all_panels(
         client.mset({"shop:open": "yes", "staff:ann": "away"})
         client.execute_command("orders.add", 1, "pen")
         client.execute_command("report", "staff:ann", 0.05, "")
-        client.execute_command("ACL", "SETUSER", "shop", *APPLICATION.split())
+        client.execute_command("ACL", "SETUSER", "shop", *APPLICATION.split(), "+info")
         client.execute_command("ACL", "SETUSER", "default", ">sesame")
-    visit(browser, shop.url(node), width)
-    browser.shows("#message", "Log in first")
-    assert not browser.text("#visitor")
-
-    browser.log_in("#slow-login", "shop", "word")
+    visit_and_cancel_the_prompt(browser, shop.url(node), width)
+    browser.log_in("#refused button", "shop", "word")
     browser.shows("#visitor", "Logged in as shop")
     shows_keys(browser, "shop:open")
     browser.shows("#message", "The user shop may not call RAFT.STATE")
@@ -350,7 +350,7 @@ def test_one_login_serves_all_panels(
     shows_keys(browser, "shop:open", "staff:ann")
     browser.shows("#rows", "pen")
     browser.shows("#slow", "REPORT staff:ann")
-    assert browser.prompts == 2
+    assert browser.prompts == 3
 
 
 def test_names_and_values_are_shown_exactly_and_found_as_shown(
@@ -468,18 +468,17 @@ def test_with_tls_links_and_logins_lead_to_https(tmp_path: Path) -> None:
         for port in shops.http.values():
             eventually(lambda port=port: ask(port, "/serving")[0] == 200, what=shops.tails)
 
+        browser.logins += [("", "sesame")] * 3  # for http, https and the second node
         visit(browser, shops.url(first), 1280)  # its own host gets the figures over http
         browser.shows("#message", "use https")
         browser.click("#login")
-        browser.shows("#message", "Log in first")
-        assert browser.evaluate("location.protocol") == "https:"
+        eventually(lambda: browser.evaluate("location.protocol") == "https:")
+        browser.shows("#visitor", "Logged in as default")
 
         browser.shows(f"{cell(second, 1)} a", "Node")
         browser.click(f"{cell(second, 1)} a")
         browser.shows("#name", f"Node {second.nid}")
         assert browser.evaluate("location.protocol") == "https:"
-        browser.log_in("#login", "", "sesame")
-        browser.shows("#visitor", "Logged in as default")
         assert browser.errors == []
 
 

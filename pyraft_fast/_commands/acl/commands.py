@@ -22,6 +22,7 @@ from pyraft_fast._commands.acl.user import (
     Knows,
     Rules,
     User,
+    changes_passwords,
     hashed,
     merged,
 )
@@ -77,11 +78,13 @@ HELP
     Prints this help."""
 
 
-def knowing(catalogue: Catalogue) -> Knows:
+def knowing(catalogue: Catalogue, settings: Settings) -> Knows:
     """Return a function that validates the command or category in a rule."""
+    elsewhere = {machine.lower() for machine in settings.machines_of_group_0}
 
     def knows(sign: str, name: str) -> str:
-        if is_redis_only(name):
+        # Group 0 has those machines, and checks the same rules again.
+        if is_redis_only(name) or name.removeprefix("@").partition(".")[0] in elsewhere:
             return ""
         if name[:1] == "@":
             return "" if name[1:] in CATEGORIES or name[1:] in catalogue.categories() else UNKNOWN
@@ -106,7 +109,7 @@ def knowing(catalogue: Catalogue) -> Knows:
 def restrict(users: Users, settings: Settings, catalogue: Catalogue) -> None:
     """Enforce the users and renamed commands of a node's settings. Raises ConfigError."""
     users.renames = read_renames(settings.restrictions, catalogue)
-    users.configure(read_users(settings, knowing(catalogue)))
+    users.configure(read_users(settings, knowing(catalogue, settings)))
 
 
 class AclAdmin:
@@ -152,8 +155,9 @@ class AclAdmin:
     def read_file(self) -> None:
         """Replace this node's configured users. Raises CommandError."""
         self.save([])
+        settings = self._node.settings
         try:
-            self.users.configure(read_users(self._node.settings, knowing(self.catalogue)))
+            self.users.configure(read_users(settings, knowing(self.catalogue, settings)))
         except ConfigError as error:
             raise CommandError(f"{error}; no user was changed") from None
 
@@ -206,12 +210,23 @@ class AclAdmin:
         if NO_NAME.search(name):
             raise CommandError("Usernames can't contain spaces or null characters")
         self._refuse_configured([name])
+        self.check_rules(name, rules)
+        return self.users.propose([SET, name, [hashed(rule) for rule in rules]])
+
+    def check_rules(self, name: str, rules: list[str]) -> None:
+        """Raise CommandError unless these rules of SETUSER would do what they say."""
+        settings = self._node.settings
+        if name == DEFAULT and settings.password is not None and any(map(changes_passwords, rules)):
+            flag = "--requirepass-file" if settings.password_file else "--requirepass"
+            raise CommandError(
+                f"the password of 'default' comes from {flag}, so change it there, on every node. "
+                "To disable that user, send ACL SETUSER default off"
+            )
         before = self.users.find(name)
         tried_out = User(name, "" if before is None else before.encode())
-        knows = knowing(self.catalogue)
+        knows = knowing(self.catalogue, settings)
         for rule in rules:
             tried_out.change(rule, knows)
-        return self.users.propose([SET, name, [hashed(rule) for rule in rules]])
 
     def deluser(self, words: Words) -> Future:
         names = [str(word) for word in words[2:]]

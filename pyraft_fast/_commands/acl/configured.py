@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyraft_fast._base.limits import USERS_MAX
-from pyraft_fast._commands.acl.user import NO_NAME, Knows, User, hash_of, knows_all, merged
+from pyraft_fast._commands.acl.user import NO_NAME, Knows, User, knows_all, merged
 from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._config.syntax import Directive, read_acl_file
@@ -78,5 +78,5 @@ def _restricts_nothing(default: User, password: str | None) -> bool:
 
     Such a line must not open a node whose cluster has since disabled that user.
     """
-    has_same_login = password is not None and [*default.passwords] == [hash_of(password)]
-    return default.is_on and default.allows_all and (default.has_no_password or has_same_login)
+    has_usual_login = default.has_no_password or password is not None  # which overrides the line's
+    return default.is_on and default.allows_all and has_usual_login

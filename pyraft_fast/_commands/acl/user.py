@@ -266,6 +266,11 @@ def hashed(rule: str) -> str:
     return "!" + hash_of(rule[1:]) if rule[:1] == "<" else rule
 
 
+def changes_passwords(rule: str) -> bool:
+    """Whether a rule adds or removes passwords, or the need for one."""
+    return rule.startswith((">", "<", "#", "!")) or rule.lower() in ("nopass", "resetpass", "reset")
+
+
 def merged(rules: list[str]) -> list[str]:
     """Join the words of each selector into one rule. Raises CommandError if one is not closed.
 

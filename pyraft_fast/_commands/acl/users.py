@@ -4,8 +4,8 @@ Users are replicated state: a hidden store maps each name to its rules (see `use
 a log entry, with hashes in place of passwords. As in Redis, `default` starts with all permissions
 and no password.
 
-A password in a node's settings is an additional password of `default` on that node. It applies
-before there is a log, and no ACL rule can make that node's `default` passwordless.
+If a node's settings have a password, `default` has only that one on this node. It applies before
+there is a log. The user's other rules still count, so `off` disables it.
 
 Users that a node's configuration defines are not replicated. On that node, they replace the
 cluster's users of the same names.
@@ -204,7 +204,7 @@ class Users:
             self.known[name] = user
         self.on_change(name)
 
-    def as_defined(self, name: str) -> User | None:
+    def _as_defined(self, name: str) -> User | None:
         """The user that clients meet, without the password from this node's settings."""
         if name in self.configured:
             return self.configured[name]
@@ -214,10 +214,10 @@ class Users:
         return None if text is None else User(name, text)
 
     def _shown(self, name: str) -> User | None:
-        user = self.as_defined(name)
+        user = self._as_defined(name)
         if user is None or name != DEFAULT or not self.own_hashes:
             return user
-        user = User(name, user.encode())
+        user = User(name, f"{user.encode()}\nresetpass")
         for digest in self.own_hashes:
             user.change(f"#{digest}", knows_all)
         return user

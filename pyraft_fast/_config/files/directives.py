@@ -3,20 +3,18 @@
 Each flag has a directive. A later line overrides an earlier one, except in `ADDING`, and flags
 override the file. Where the file is silent, Redis' defaults for `port` and `bind` apply.
 
-`read_configuration` gives the values from which the caller builds `Settings`. Two checks need
-those finished settings, so the caller runs them afterwards: `protect_peer_port` and `check_folder`.
+`read_configuration` gives the values from which the caller builds `Settings`. It then runs
+`check_folder` on those.
 """
 
 import difflib
 import os
 import re
-import secrets
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from pyraft_fast._commands.acl.configured import has_user_lines
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._config.address import (
     ANYWHERE,
@@ -74,7 +72,6 @@ class Configuration:
 
     file: str
     values: dict[str, Any] = field(default_factory=dict)
-    overridden: dict[str, Any] = field(default_factory=dict)  # its values that flags replace
     warnings: list[str] = field(default_factory=list)
     lines: dict[str, Directive] = field(default_factory=dict)  # where each value comes from
     others: list[Directive] = field(default_factory=list)  # those that only Redis has
@@ -126,7 +123,8 @@ def read_configuration(
         del values["fsync"]
         found.others.append(found.lines["fsync"])
 
-    found.overridden = {name: values.pop(name) for name in overridden_by(flags) & values.keys()}
+    for name in overridden_by(flags):
+        values.pop(name, None)
     _choose_address(found, flags)
     _warn_of_ignored(found)
     return found
@@ -353,43 +351,6 @@ def _warn_of_ignored(found: Configuration) -> None:
             f"line {found.lines['fsync'].line} lets a power cut lose acknowledged writes; remove "
             "it to sync every write"
         )
-
-
-def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
-    """Keep even this host's users off the port for nodes, if the file keeps some clients out.
-
-    Redis has no such port, so its files never mention it. For a node on its own, this returns a
-    random cluster secret, so that nobody can connect as a node. It returns None if no protection is
-    needed, if there is a secret already, or if the operator has waived it.
-
-    Raises ConfigError if the node expects peers, since they could not know the secret. That
-    includes a node whose member list names only itself so far (`alone_in_list`).
-    """
-    # A flag that gives another password does not make the file's restriction any weaker.
-    values = found.values | found.overridden
-    has_login = values.get("password") or values.get("password_file") or values.get("acl_file")
-    if (
-        settings.has_secret
-        or settings.accept_unproven
-        or settings.is_unix_only
-        or not (has_login or has_user_lines(settings))
-    ):
-        return None
-
-    port = settings.port + 1
-    has_groups = settings.group_count > 1 or settings.group_number is not None
-    if settings.ensemble or settings.alone_in_list or has_groups:
-        if settings.insecure:
-            return None
-        raise ConfigError(
-            f"{found.file} protects port {settings.port}, but anyone could get at the data through "
-            f"port {port}, which is for nodes; give all nodes the same `cluster-secret-file`, or "
-            "add `insecure yes` if a firewall protects that port"
-        )
-    found.warnings.append(
-        f"there is no `cluster-secret-file` to protect port {port}, so other nodes cannot join"
-    )
-    return secrets.token_hex(32)
 
 
 def check_folder(found: Configuration, settings: Settings) -> None:

@@ -10,10 +10,10 @@ there is no cluster secret:
 
 The caller proves itself first, so a stranger never receives anything derived from the secret.
 
-A node without a secret talks only to nodes on its own host, and with `--tls-port` to none. One that
-has `None` instead of an `Authenticator` skips all this (`--insecure`). While a cluster is switching
-authentication on (`--accept-unproven`), a caller falls back to weaker methods, and every caller is
-accepted.
+A node without a secret talks only to nodes on its own host, and with `--tls-port` or a password to
+none. One that has `None` instead of an `Authenticator` skips all this (`--insecure`). While a
+cluster is switching authentication on (`--accept-unproven`), a caller falls back to weaker methods.
+Callers then need no TLS, and no secret unless they are on another host and `--insecure` is missing.
 """
 
 import asyncio
@@ -96,7 +96,9 @@ class Authenticator:
             settings.insecure and not settings.tls_cluster
         )
         self.lacks_secret = settings.lacks_secret
-        self._has_tls_clients = bool(settings.tls_port)
+        self._trusts_network = settings.insecure
+        # The certificates of clients may come from the same authority as those of nodes.
+        self._distrusts_own_host = bool(settings.tls_port) or settings.admits_no_nodes
         self._secret: Reloadable[Secret] | None = None
         self._contexts: Reloadable[NodeContexts] | None = None
         if settings.has_secret:
@@ -118,11 +120,15 @@ class Authenticator:
 
     def is_stranger(self, transport: asyncio.BaseTransport) -> bool:
         """Whether the other end would need a secret, which this node does not have."""
-        if not self.lacks_secret:
-            return False
-        ends = (address_of(transport.get_extra_info(end)) for end in ("peername", "sockname"))
-        # The certificates of clients may come from the same authority as those of nodes.
-        return self._has_tls_clients or not is_same_host(*ends)
+        return self.lacks_secret and (self._distrusts_own_host or not _is_local(transport))
+
+    def excuses(self, transport: asyncio.BaseTransport) -> bool:
+        """Whether `--accept-unproven` lets the other end in without the secret.
+
+        It must not open the port to hosts that were kept out before the node got its secret.
+        """
+        is_trusted = self._trusts_network or not self.keys or _is_local(transport)
+        return self.accepts_unproven and is_trusted
 
     def info(self) -> list[dict[str, object]]:
         """Reload the files if they have changed, and describe them for monitoring."""
@@ -176,6 +182,11 @@ class Authenticator:
         return self._contexts.get()
 
 
+def _is_local(transport: asyncio.BaseTransport) -> bool:
+    ends = (address_of(transport.get_extra_info(end)) for end in ("peername", "sockname"))
+    return is_same_host(*ends)
+
+
 def make_authenticator(
     settings: Settings, who: Callable[[], Principal], log: Callable[[int, str], None]
 ) -> Authenticator | None:
@@ -191,6 +202,7 @@ class ServerHandshake:
         self._auth = auth
         self._tls: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
         self._is_stranger = auth is not None and auth.is_stranger(transport)
+        self._is_excused = auth is not None and auth.excuses(transport)
         self._nonces: list[bytes] = []
         self._caller = ""  # the authenticated caller, and the node it asked for
         self._wanted = ""
@@ -200,7 +212,7 @@ class ServerHandshake:
     def lack(self) -> str:
         """A message that tells the caller what it still lacks, or "" if it may proceed."""
         auth = self._auth
-        if auth is None or auth.accepts_unproven:
+        if auth is None or self._is_excused:
             return ""
         if self._is_stranger:
             return STAYS_CLOSED

@@ -10,7 +10,7 @@ from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.handlers.key_layouts import layout_of
-from pyraft_fast._server.groups import mover, shared
+from pyraft_fast._server.groups import mover
 from pyraft_fast._server.groups.entries import BEGIN
 from pyraft_fast._server.groups.forwarder import Forwarder
 from pyraft_fast._server.groups.gossip import Gossip, listing_of, member_id
@@ -116,10 +116,6 @@ class Agent:
                 if siblings is not None and group in siblings.addresses:
                     self._start(f"sibling {group}", partial(siblings.follow, group))
             self._spread_leaders(state, self.gossip.report().down)
-
-            is_locked = local_node.is_current and local_node.settings.password is not None
-            if is_locked and shared.is_open(self._router.store):
-                self._start("close", partial(self.links.call, FIRST, "close"))
 
             if local_node.is_leading:
                 self._keep_directory(state)

@@ -112,15 +112,15 @@ class GroupEntries(Moves):
                     del directory.groups[number]
         directory.version += 1
 
-    def do_change(self, words: bytes, has_password: bool) -> object:
+    def do_change(self, words: bytes, closes: bool) -> object:
         """Change users, functions or settings."""
         result = shared.change(self._node, unpackb(words))
-        if has_password:
+        if closes:
             shared.close(self.store)
         self.state.directory.version += 1
         return result
 
     def do_close(self) -> None:
-        """A node asks for a password, so no other node may stay open."""
+        """Stored logs have this entry, which no node writes."""
         shared.close(self.store)
         self.state.directory.version += 1

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.refusals import NotListed
 from pyraft_fast._commands.acl.commands import AclAdmin
+from pyraft_fast._commands.acl.users import SET
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.groups import shared
@@ -41,7 +42,7 @@ class GroupRequest:
     async def answer(self, receiver: str, verb: str, arguments: bytes) -> bytes:
         """Run the call if it is meant for this group. Raises RaftException."""
         state = self._router.joined
-        if verb in ("join", "update", "close", "change", "forget") and state.number != FIRST:
+        if verb in ("join", "update", "change", "forget") and state.number != FIRST:
             raise TryAgain(f"this node is in group {state.number}, not in group 0")
         if verb != "join":
             if receiver != state.token:
@@ -133,10 +134,8 @@ class GroupRequest:
     # In group 0
 
     async def do_join(self, number: Number, listing: Listing, has_password: bool) -> bytes:
-        if has_password != (self._local_node.settings.password is not None):
-            raise CommandError("give --requirepass to the nodes of all groups, or of none")
-        if has_password and shared.is_open(self._router.store):
-            await self._local_node.log("close")
+        if self._local_node.settings.password is not None and not has_password:
+            raise CommandError("group 0 has a password; give this group --requirepass-file too")
         await self._local_node.log("register", number, listing, True)
         return await self.do_shared()
 
@@ -153,19 +152,16 @@ class GroupRequest:
             )
         await self._local_node.log("register", number, Listing(update.token, update.members), False)
 
-    async def do_close(self) -> None:
-        await self._local_node.log("close")
-        await self._spread()
-
     async def do_change(self, words: bytes) -> object:
         """Change users, functions or settings. The answer means that all groups have the change."""
+        verb, *arguments = unpackb(words)
+        if verb == SET:  # only this group knows the commands of machines
+            AclAdmin(self._local_node.host).check_rules(*arguments)
         try:
             await self._ask_all("staying")
         except RaftException as error:
             raise TryAgain(f"nothing was changed, since every group is needed: {error}") from None
-        result = await self._local_node.log(
-            "change", words, bool(self._local_node.settings.password)
-        )
+        result = await self._local_node.log("change", words, False)
         await self._spread()
         return result
 

@@ -69,15 +69,10 @@ def _replace(table: dict[str, str], store: Store) -> None:
         store.put(name, value)
 
 
-def is_open(store: Store) -> bool:
-    """Whether a node that has no password in its settings would let everybody in."""
-    default = users_of(store).find(users.DEFAULT)
-    return default is not None and default.has_no_password
-
-
 def close(store: Store) -> None:
-    """Make such a node accept nobody as `default`. Nodes that have a password are not affected."""
-    if is_open(store):
+    """Make an open `default` accept nobody. Only the entries of level 12 and below ask for this."""
+    default = users_of(store).find(users.DEFAULT)
+    if default is not None and default.has_no_password:
         users_of(store).change(users.DEFAULT, ["resetpass"])
 
 

@@ -149,6 +149,7 @@ class TopologyView:
                     "addresses": [member.address for member in report.members],
                     "slots": [list(ends) for ends in slots.ranges],
                     "voters": len(report.voters),
+                    "down": [one.address for one in report.members if not _is_up(report, one)],
                 }
             )
             for number, report, slots in self._groups

@@ -8,6 +8,7 @@ covers all ports. This module refuses a start that contradicts those rules, and 
 import os
 from typing import Final
 
+from pyraft_fast._commands.acl.configured import has_user_lines
 from pyraft_fast._config.address import (
     OPTIONAL,
     host_of,
@@ -17,7 +18,7 @@ from pyraft_fast._config.address import (
     split_list,
 )
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._security.secrets import ADD_SECRET, secret_missing
+from pyraft_fast._security.secrets import ADD_SECRET, login_bypassed, secret_missing
 from pyraft_fast._server.process.startup import resolve_host
 from pyraft_fast.errors import ConfigError, Denied
 
@@ -38,16 +39,17 @@ DENIED_IN_CONTAINER: Final = (
 def check_closed(settings: Settings, lets_in: bool) -> list[str]:
     """Return what an operator should know about other hosts. Raises ConfigError.
 
-    `lets_in` means that the user `default` needs no password.
+    `lets_in` means that the user `default` needs no password. This may close the port for nodes.
     """
     is_reachable = not all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds)
     if not settings.insecure:
         _refuse_plain_port(settings, is_reachable)
     if settings.lacks_secret:
         _refuse_members(settings, is_reachable)
+    _protect_port_for_nodes(settings)
 
     warnings = []
-    has_node_login = settings.has_secret or settings.tls_cluster
+    has_node_login = settings.has_secret or settings.tls_cluster or settings.admits_no_nodes
     if settings.accept_unproven:
         warnings.append(
             "--accept-unproven lets nodes connect without authentication; when all nodes have "
@@ -98,6 +100,22 @@ def _refuse_members(settings: Settings, is_reachable: bool) -> None:
         # The names of containers resolve only once those run.
         if is_other or (is_other is None and is_reachable):
             raise ConfigError(secret_missing(address))
+
+
+def _protect_port_for_nodes(settings: Settings) -> None:
+    """If the settings keep some clients out, keep them from joining as a node too.
+
+    Raises ConfigError if the node expects others, which then need a secret. `--insecure` waives
+    that only for such a node: a single one may have that flag for a plain port beside TLS.
+    """
+    has_login = settings.password is not None or settings.acl_file or has_user_lines(settings)
+    if settings.has_secret or settings.accept_unproven or not has_login:
+        return
+    has_groups = settings.group_count > 1 or settings.group_number is not None
+    if not (settings.ensemble or settings.alone_in_list or has_groups):
+        settings.close_port_for_nodes()
+    elif not settings.insecure:
+        raise ConfigError(login_bypassed(settings.port))
 
 
 def _is_private(host: str) -> bool:

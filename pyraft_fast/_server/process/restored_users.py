@@ -1,8 +1,7 @@
 """Tells the operator which logins a backup brings back.
 
 Users are replicated, so a restore also undoes each later change to them. A password that has leaked
-and was revoked since is valid again. Nothing shows that, because `default` goes on accepting the
-password in the node's settings too. We cannot know which ones were revoked, so we name the users.
+and was revoked since is valid again. We cannot know which those are, so we name the users.
 """
 
 from collections.abc import Iterable, Iterator
@@ -46,5 +45,4 @@ class RestoredUsers:
         yield f"The backup has the passwords and permissions of these users: {shown}."
         yield "Any that were revoked since are valid again: use ACL SETUSER NAME resetpass >NEW."
         if DEFAULT in self._names:
-            yield "If the nodes have --requirepass or its file, this leaves only that password:"
-            yield "  ACL SETUSER default resetpass"
+            yield "Nodes with --requirepass or its file ignore the passwords of 'default'."

@@ -1,10 +1,10 @@
 """Who may see what on the port of `--http`.
 
 Probes, which answer with a single line, and the page's own files are open to everybody. The figures
-are open on a port that only this host reaches. Elsewhere they need a user who may call `INFO`,
-under the rules of the port for clients. Stored data need a password wherever a request comes from,
-because a proxy's visitors look like local ones. So do error messages and slow commands, which may
-quote data. No other route gets those (`public_figures`).
+are open on a port that only this host reaches, unless `default` needs a password. Otherwise they
+need a user who may call `INFO`, under the rules of the port for clients. Stored data need a
+password wherever a request comes from, because a proxy's visitors look like local ones. So do error
+messages and slow commands, which may quote data. No other route gets those (`public_figures`).
 """
 
 import base64
@@ -67,7 +67,7 @@ class Access:
         """Check what every request needs. `is_file` marks one for a file of the page."""
         if self._is_private and not _is_own_name(request.host):  # DNS rebinding
             raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
-        if self._is_private or request.path in PROBES:
+        if request.path in PROBES or self._has_open_figures():
             return
         is_local = _is_local(request)
         if not is_local:
@@ -77,7 +77,11 @@ class Access:
 
     def sees_figures(self, request: web.Request) -> bool:
         """Whether a request that has passed `check` may get the figures."""
-        return self._is_private or self.may_call(request, INFO)
+        return self._has_open_figures() or self.may_call(request, INFO)
+
+    def _has_open_figures(self) -> bool:
+        # `dev` reads them to learn whether a program fits its data, and cannot know its password.
+        return self._is_private and (self._has_no_password(ANYBODY) or is_under_dev())
 
     def may_call(self, request: web.Request, words: list[str]) -> bool:
         """Whether the user of a request whose password has been checked may run a command."""

@@ -77,18 +77,19 @@ class ConnectionHost(Protocol):
     async def sync(self) -> None: ...
     def new_session_id(self) -> int: ...
     def has_timed_out(self, id: int) -> bool: ...
-    def answer_word(self, word: bytes) -> str: ...
+    def answer_word(self, word: bytes, is_stranger: bool) -> str: ...
     def end_session(self, id: int, epoch: int) -> None: ...
     def warn(self, topic: str, details: object) -> None: ...
 
 
 class ZkConnection(asyncio.Protocol):
-    """Serves one client."""
+    """Serves one client. If it `is_stranger`, it may log in as any user but `default`."""
 
     _transport: asyncio.Transport
 
-    def __init__(self, server: ConnectionHost) -> None:
+    def __init__(self, server: ConnectionHost, is_stranger: bool = False) -> None:
         self._server = server
+        self._is_stranger = is_stranger
         self._mirror = server.mirror
         self._input = bytearray()
         self._output = bytearray()
@@ -246,7 +247,7 @@ class ZkConnection(asyncio.Protocol):
     def _run_next(self) -> bool:
         """Run or start the next request. Returns False if there is none."""
         if self._session is None and len(word := self._input[:4]) == 4 and word.isalpha():
-            self._finish(self._server.answer_word(bytes(word)).encode())
+            self._finish(self._server.answer_word(bytes(word), self._is_stranger).encode())
             return False
 
         body = self._peek()
@@ -378,6 +379,8 @@ class ZkConnection(asyncio.Protocol):
 
     async def _log_in(self, name: str, password: str, client: str = "") -> None:
         """Try one of the node's users. The first who may read makes the session real."""
+        if name == "default" and self._is_stranger:
+            return
         try:
             login = self._server.node.login(name, password, client=client)
         except WrongPass:

@@ -53,10 +53,15 @@ class Traffic:
 
 
 def answer_word(
-    word: str, node: Node, mirror: TreeMirror, clients: Sequence[Traffic], closed: Traffic
+    word: str,
+    is_stranger: bool,
+    node: Node,
+    mirror: TreeMirror,
+    clients: Sequence[Traffic],
+    closed: Traffic,
 ) -> str:
     """The answer to a word. `closed` has the traffic of all earlier connections."""
-    if word not in EQUIVALENTS or not _is_public(node, EQUIVALENTS[word]):
+    if is_stranger or word not in EQUIVALENTS or not _is_public(node, EQUIVALENTS[word]):
         return PUBLIC.get(word, f"{word} is not executed because it is not in the whitelist.\n")
     if not node.leader or mirror.zxid < 0:
         return "This ZooKeeper instance is not currently serving requests\n"

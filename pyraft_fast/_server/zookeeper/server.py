@@ -19,7 +19,7 @@ from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic, answer_word
 from pyraft_fast._server.zookeeper.reaper import Reaper
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
-from pyraft_fast.errors import ConfigError, RaftException, StartError, Unavailable
+from pyraft_fast.errors import ConfigError, Denied, RaftException, StartError, Unavailable
 
 __all__ = ["Server", "Tree"]  # a node imports nothing else of this package
 
@@ -191,6 +191,13 @@ class Server:
                 self._spawn(self._admit(client))
                 await asyncio.sleep(0)
 
+    def _is_stranger(self, client: socket.socket) -> bool:
+        try:
+            self.node.check_peer(client)
+        except Denied:
+            return True
+        return False
+
     async def _admit(self, client: socket.socket) -> None:
         """Apply the node's rules for new clients: their number, protected mode and TLS."""
         files_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -201,11 +208,11 @@ class Server:
                 raise RaftException(f"this node has reached its limit of {most:,} connections")
             if client.fileno() >= files_max - FILES_FREE:  # all lower numbers are in use
                 raise RaftException("this node is close to its limit of open files")
-            self.node.check_peer(client)
 
+            is_stranger = self._is_stranger(client)
             context = self.node.tls_context()
             await self._loop.connect_accepted_socket(
-                lambda: ZkConnection(self),
+                lambda: ZkConnection(self, is_stranger),
                 client,
                 ssl=context,
                 ssl_handshake_timeout=None if context is None else LOGIN_SECONDS,
@@ -288,10 +295,10 @@ class Server:
 
         self._spawn(close())
 
-    def answer_word(self, word: bytes) -> str:
+    def answer_word(self, word: bytes, is_stranger: bool) -> str:
         """Answer a four-letter word."""
         clients = [connection.traffic for connection in self.connections]
-        return answer_word(word.decode(), self.node, self.mirror, clients, self.closed)
+        return answer_word(word.decode(), is_stranger, self.node, self.mirror, clients, self.closed)
 
     def warn(self, topic: str, details: object) -> None:
         """Log a problem with a client, at a limited rate for each topic."""

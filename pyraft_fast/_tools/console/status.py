@@ -93,6 +93,13 @@ class Refusal(Info):
         self.problem = problem
 
 
+class Closed(Info):
+    """The empty answer of a member without a password, which serves only its own host.
+
+    That is no fault. As with a member behind a firewall, we go by what the others say of it.
+    """
+
+
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     parser = tool_parser("status", "Show a cluster's members, leader, groups and machines.", EPILOG)
@@ -269,6 +276,9 @@ def _correct(
     elif isinstance(own, Refusal):
         status["problems"].append(own.problem)
         status["health"] = status["health"].replace("healthy", "degraded")
+    elif isinstance(own, Closed):
+        if member["state"] != "ready":
+            status["problems"].append(f"{address} serves only its own host; run `status` there")
     elif member["state"] != "down" and is_stale and is_given and not _is_in_reach(address):
         member["state"] = "down"
     elif member["state"] == "not ready":
@@ -306,7 +316,7 @@ def _raft_infos(
         except (NoAuth, WrongPass) as error:
             return Refusal(f"{address} is running, but cannot be asked: {error}")
         except Denied:
-            return Refusal(f"{address} is running, but has no password, so it refuses other hosts")
+            return Closed()
         except RaftException as error:
             if isinstance(error.__context__, SSLError):
                 return Refusal(f"{address} is running, but cannot be asked: {error.__context__}")
@@ -408,26 +418,32 @@ def _listed(info: Info, prefix: str) -> Iterator[Info]:
 def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
     """Describe the groups, or none while this one has not joined the cluster."""
     try:
-        groups, nodes = ask(named, member, "RAFT.GROUPS"), ask(named, member, "CLUSTER", "NODES")
+        flat = ask(named, member, "RAFT.GROUPS")
+        groups = [dict(zip(one[::2], one[1::2], strict=True)) for one in flat]
+        if any("down" not in group for group in groups):  # a node of 0.12, during an upgrade
+            _add_down(groups, ask(named, member, "CLUSTER", "NODES"))
     except ClusterDown, Loading:
         return []
+    return [*map(_group, groups)]
+
+
+def _add_down(groups: list[dict[str, Any]], nodes: str) -> None:
     rows = map(str.split, nodes.splitlines())
     failed = {row[1].partition("@")[0] for row in rows if "fail" in row[2].split(",")}
-    return [_group(dict(zip(flat[::2], flat[1::2], strict=True)), failed) for flat in groups]
+    bare = str.maketrans("", "", "[]")  # CLUSTER NODES writes IPv6 addresses without brackets
+    for group in groups:
+        group["down"] = [at for at in group["addresses"] if at.translate(bare) in failed]
 
 
-def _group(group: dict[str, Any], failed: set[str]) -> dict[str, Any]:
+def _group(group: dict[str, Any]) -> dict[str, Any]:
     addresses = group["addresses"]
     return {
         "group": group["group"],
         "leader": addresses[0] if group["is_up"] else None,
         "slots": sum(last - first + 1 for first, last in group["slots"]),
         "members": addresses,
-        "down": [address for address in addresses if address.translate(_BARE) in failed],
+        "down": group["down"],
     }
-
-
-_BARE: Final = str.maketrans("", "", "[]")  # CLUSTER NODES writes IPv6 addresses without brackets
 
 
 def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[str, Any]:

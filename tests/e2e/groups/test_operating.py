@@ -203,18 +203,11 @@ def test_no_group_stays_open(tmp_path, secret):
 
 
 @pytest.mark.long
-def test_a_node_that_lacks_the_password_lets_nobody_in(tmp_path, secret):
-    with groups(tmp_path, 2, *secret, "--requirepass=pw", password="pw") as made:
-        node = made[1]
-        node.stop()
-        node.start(*(flag for flag in node.flags if flag != "--requirepass=pw"))
-
-        def is_closed():
-            with pytest.raises(redis.RedisError) as caught:
-                ask(node, "GET", "foo")
-            return caught.type is redis.AuthenticationError
-
-        eventually(is_closed)
+def test_a_group_without_the_password_does_not_join(tmp_path, secret):
+    with groups(tmp_path, 0, *secret, password="pw") as made:
+        made.add("--requirepass=pw")
+        late = made.add().nodes[0]
+        assert late.process.wait(60) == 2 and "group 0 has a password" in late.text()
 
 
 @pytest.mark.long

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -17,9 +18,11 @@ import redis
 import yaml
 
 from tests import ROOT
-from tests.e2e.cluster import Node, connect, eventually
+from tests.e2e.cluster import PATIENT, Cluster, Node, connect, eventually
+from tests.e2e.command_line import command
 from tests.e2e.other_hosts.network import Host, network
-from tests.e2e.other_hosts.strangers import answer, get, ways_in
+from tests.e2e.other_hosts.strangers import READ_ROOT, SESSION, answer, get, ways_in
+from tests.e2e.zookeeper import protocol as zk
 from tests.support.certificates import Authority
 from tests.support.deployment import steps, unit
 from tests.support.samples import smoke
@@ -212,3 +215,45 @@ def test_groups_on_several_hosts_need_only_the_secret(tmp_path: Path) -> None:
         with hosts[0].entered(), connect(5010, host=hosts[0].ip) as client:
             eventually(lambda: len(client.execute_command("RAFT.GROUPS")) == 2, what=node.text)
         assert ways_in(hosts[0]) == set()
+
+
+@pytest.mark.parametrize("groups", [1, 2])
+def test_a_cluster_without_a_password_is_operated_from_any_of_its_hosts(
+    tmp_path: Path, groups: int
+) -> None:
+    (tmp_path / "secret").write_text("0123456789abcdef" * 4)
+    made = Cluster(tmp_path, 3)
+    with network(3) as hosts, contextlib.ExitStack() as stack:
+        stack.callback(made.cleanup)
+        members = ",".join(f"{n}/{host.ip}:5010" for n, host in enumerate(hosts, 1))
+        for host, node in zip(hosts, made.nodes, strict=True):
+            flags = "--cluster-secret-file", "secret", "--groups", str(groups)
+            host.take(node).start("-e", members, *PATIENT, *flags)
+
+        def run(number: int, tool: str, *words: object) -> tuple[int, str]:
+            with hosts[number].entered():
+                return command(tool, made.nodes[number].addr, *words)
+
+        for number in range(3):
+            eventually(lambda n=number: run(n, "status")[0] == 0, what=lambda: run(0, "status")[1])
+            assert run(number, "versions")[0] == 0
+
+        assert made.nodes[2].stop() == 0
+        for number in range(2):
+            eventually(lambda n=number: run(n, "status")[0] == 3, what=lambda: run(0, "status")[1])
+
+
+def test_a_user_logs_in_at_the_zookeeper_port_from_another_host(host: Host, tmp_path: Path) -> None:
+    with started(host, tmp_path, ALL_PORTS, ALL):
+        with host.entered(), connect(5010, host=host.ip) as client:
+            rules = "ACL SETUSER patroni on >word +@zookeeper ~zookeeper"
+            eventually(lambda: client.execute_command(rules))
+
+        def reads_root(login: str) -> bool:
+            auth = zk.blob(struct.pack("!iii", -4, 100, 0) + zk.blob("digest") + zk.blob(login))
+            wanted = zk.blob("zookeeper")
+            return wanted in answer(host.ip, 2181, SESSION + auth + READ_ROOT, wanted, None)
+
+        eventually(lambda: reads_root("patroni:word"))
+        assert not reads_root("default:guess")
+        assert b"not executed" in answer(host.ip, 2181, b"stat", b"\n", None)

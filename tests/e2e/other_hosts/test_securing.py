@@ -1,7 +1,6 @@
 """A cluster of the last release is upgraded and then secured, by the changelog's steps alone."""
 
 import re
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from pyraft_fast.client import Client
 from pyraft_fast.errors import RaftException
 from tests import ROOT
 from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, eventually
+from tests.e2e.counter import Counter
 from tests.e2e.other_hosts.network import Host, network
 from tests.e2e.other_hosts.strangers import ways_in
 from tests.e2e.released import CURRENT, released
@@ -26,32 +26,6 @@ FIRST, LAST = (
         :2
     ]
 )
-
-
-class Counter(threading.Thread):
-    """Counts through any node. No call may fail, and no increment be lost or doubled."""
-
-    def __init__(self, nodes: list[Node], key: str, **login: object) -> None:
-        super().__init__()
-        self.client = Client([node.addr for node in nodes], **login)
-        self.key, self.count, self.is_stopped, self.has_ended_well = key, 0, False, False
-        self.start()
-
-    def run(self) -> None:
-        with self.client:
-            while not self.is_stopped:
-                assert self.client.command("INCR", self.key) == self.count + 1
-                self.count += 1
-        self.has_ended_well = True
-
-    def await_progress(self) -> None:
-        wanted = self.count + 20
-        eventually(lambda: self.count > wanted or not self.is_alive())
-        assert self.is_alive()
-
-    def stop(self) -> None:
-        self.is_stopped = True
-        self.join()
 
 
 @pytest.fixture

@@ -160,18 +160,13 @@ def test_the_address_follows_from_bind_and_port(
         ("password sesame", "unknown directive"),
         ('rename-comand FLUSHALL ""', "did you mean `rename-command VALUE`?"),
         ("user shop on >${sesame}", "line 1: user: the value has a placeholder"),
-        ("user shop on '>\"\"'", "line 1: rule 2 has empty quotes or a placeholder"),
         ("requirepass ${sesame}", "line 1: requirepass: the value has a placeholder"),
-        ("user shop on sesame", "line 1: rule 2 is wrong"),
         (f"{TLS}tls-port 6390\ntls-ciphersuites TLS_AES_256_GCM_SHA384", "not safe to ignore"),
-        ("bind 127.0.0.1\nuser default off\nmembers 127.0.0.1:5020", "cluster-secret-file"),
         ("replicaof 10.0.0.1 6379", "not safe to ignore"),
         ("port 0", "port 0 needs a tls-port or a unixsocket"),
         ("port 0\nunixsocket redis.sock\nmembers 127.0.0.1:5020", "over TCP"),
         ("unixsocket redis.sock\nunixsocketperm 778", "from 0 to 777"),
         (f"{TLS}port 0\ntls-port 6390\naddress 127.0.0.1:5010", "allows only TLS"),
-        ("bind 127.0.0.1\nrequirepass sesame\nmembers 127.0.0.1:5020", "cluster-secret-file"),
-        ("requirepass sesame\nmembers 10.0.0.2:6379", "through port 6380"),
     ],
 )
 def test_a_bad_line_is_named_without_its_password(
@@ -226,9 +221,25 @@ def test_check_reports_and_changes_nothing(load: Load, capsys: pytest.CaptureFix
     assert "users.acl, line 2: rule 3 (-flushal) is wrong" in capsys.readouterr().err
 
 
-def test_a_password_also_closes_the_port_for_nodes(load: Load) -> None:
-    assert not load("bind 127.0.0.1").has_secret
-    assert load("bind 127.0.0.1\nrequirepass sesame").has_secret
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("user shop on '>\"\"'", "line 1: rule 2 has empty quotes or a placeholder"),
+        ("user shop on sesame", "line 1: rule 2 is wrong"),
+        ("user default off\nmembers 127.0.0.1:5020", "--cluster-secret-file"),
+        ("requirepass sesame\nmembers 127.0.0.1:5020", "join as a node at port 6380"),
+    ],
+)
+def test_a_check_finds_bad_users_and_a_missing_secret(
+    load: Load, capsys: pytest.CaptureFixture[str], text: str, reason: str
+) -> None:
+    load(text)
+    assert cli.main(["node.conf", "--check"]) == 2
+    said = capsys.readouterr().err
+    assert reason in said and "sesame" not in said
+
+
+def test_tls_for_replicas_turns_on_tls_between_nodes(load: Load) -> None:
     assert load(f"{TLS}bind 127.0.0.1\ntls-replication yes\ntls-cluster no").tls_cluster
 
 

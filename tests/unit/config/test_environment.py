@@ -67,10 +67,22 @@ def test_flags_override_variables_which_override_the_file(load: Load) -> None:
 def test_passwords_follow_the_same_order(load: Load, filed: str, variable: str, flag: str) -> None:
     Path("node.conf").write_text(f"bind 127.0.0.1\n{filed}")
     for word in ("spring", "summer"):
-        Path(word).write_text(word)
-    variables = {"CONFIG": "node.conf", variable: "spring"}
+        Path(f"{word}.txt").write_text(word)
+    variables = {"CONFIG": "node.conf", variable: "spring" + ".txt" * ("FILE" in variable)}
     assert load(**variables).password == "spring"
-    assert load(flag, "summer", **variables).password == "summer"
+    assert load(flag, "summer" + ".txt" * ("file" in flag), **variables).password == "summer"
+
+
+@pytest.mark.parametrize("variable", ["REQUIREPASS", "CLUSTER_SECRET"])
+def test_the_path_of_a_mounted_secret_is_no_secret(
+    load: Load, capsys: pytest.CaptureFixture[str], tmp_path: Path, variable: str
+) -> None:
+    (mounted := tmp_path / "mounted").write_text("x" * 16)
+    with pytest.raises(SystemExit, match="2"):
+        load(**{variable: str(mounted)})
+    assert f"PYRAFT_FAST_{variable}_FILE" in capsys.readouterr().err
+    settings = load(**{f"{variable}_FILE": str(mounted)})
+    assert str(mounted) in (settings.password_file, settings.cluster_secret_file)
 
 
 def test_the_secret_follows_the_same_order(load: Load) -> None:

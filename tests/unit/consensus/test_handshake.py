@@ -8,6 +8,7 @@ import ssl
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -218,6 +219,18 @@ def test_a_certificate_of_another_authority_is_refused(certificates: Any, tmp_pa
         assert not two.server.callers()
 
     run_with([one, two, plain], test)
+
+
+@pytest.mark.parametrize(("insecure", "lack"), [(False, handshake.NO_SECRET), (True, "")])
+def test_adding_a_secret_opens_the_port_to_no_further_host(insecure: bool, lack: str) -> None:
+    given: dict[str, Any] = {
+        "cluster_secret": SECRET,
+        "accept_unproven": True,
+        "insecure": insecure,
+    }
+    auth = make_authenticator(Settings("n1", "192.0.2.1:5010", **given), Mock(), Mock())
+    ends = {"peername": ("192.0.2.2", 4000), "sockname": ("192.0.2.1", 5011)}
+    assert handshake.ServerHandshake(auth, Mock(get_extra_info=ends.get)).lack == lack
 
 
 @pytest.mark.parametrize("is_encrypted", [False, True])

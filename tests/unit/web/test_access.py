@@ -1,5 +1,6 @@
 """Who sees stored data and figures on the port of `--http`."""
 
+from functools import partial
 from typing import Any
 from unittest.mock import Mock
 
@@ -77,6 +78,19 @@ def test_a_login_without_a_name_is_the_default_users(password: str, visitor: str
     users = Mock(accepts=lambda *given: given == ("default", "word"))
     access = Access(users, Settings("1", "127.0.0.1:5010"), is_private=True)
     assert access.visitor(make_mocked_request("GET", "/login", login("", password))) == visitor
+
+
+@pytest.mark.parametrize("path", ["/metrics", "/status.json"])
+def test_a_password_closes_the_figures_on_a_private_port(path: str) -> None:
+    users = Mock(accepts=lambda *given: given == ("default", "word"))
+    access = Access(users, Settings("1", "127.0.0.1:5010", password="word"), is_private=True)
+    transport = Mock(get_extra_info=lambda name, *_: name != "ssl_object" and ("127.0.0.1", 80))
+    get = partial(make_mocked_request, "GET", transport=transport)
+    host = {"Host": "localhost"}
+    access.check(get("/readyz", host))
+    access.check(get(path, host | LOGIN))
+    with pytest.raises(web.HTTPUnauthorized):
+        access.check(get(path, host))
 
 
 def test_dev_shows_data_to_its_own_host(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,17 +1,11 @@
-"""Follows `--requirepass-file`, so that changing the password needs no restart.
-
-An operator who removes a password from the file expects it to stop working. But the user `default`
-may have the same password from `ACL SETUSER` or a configuration file, and would still accept it.
-We refuse such an edit with a warning, and keep the old passwords until that is put right.
-"""
+"""Follows `--requirepass-file`, so that changing the password needs no restart."""
 
 from collections.abc import Callable
 from functools import partial
 
-from pyraft_fast._commands.acl.users import DEFAULT, Users
-from pyraft_fast._config.passwords import check_successor, passwords_in, read_password_file
+from pyraft_fast._commands.acl.users import Users
+from pyraft_fast._config.passwords import check_successor, read_password_file
 from pyraft_fast._security.reloadable import Reloadable
-from pyraft_fast.errors import ConfigError
 
 
 class PasswordFile:
@@ -25,13 +19,7 @@ class PasswordFile:
         self._users = users
         load = partial(read_password_file, file)
         self._text: Reloadable[str] = Reloadable(
-            "password",
-            load,
-            self._check,
-            lambda: [file],
-            warn,
-            known=users.own_password,
-            retries_at_once=True,  # `ACL SETUSER` can end a refusal without changing the file
+            "password", load, check_successor, lambda: [file], warn, known=users.own_password
         )
         self.refresh()
 
@@ -40,17 +28,6 @@ class PasswordFile:
         old, new = self._users.own_password, self._text.get()
         if old is not None and old != new:
             self._users.require_password(new)
-
-    def _check(self, old: str, new: str) -> None:
-        """Raise ConfigError for a spoilt file, or one that would only seem to revoke a password."""
-        check_successor(old, new)
-        user = self._users.as_defined(DEFAULT)
-        dropped = set(passwords_in(old)) - set(passwords_in(new))
-        if user is not None and not user.has_no_password and any(map(user.accepts, dropped)):
-            remedy = "send ACL SETUSER default resetpass"
-            if DEFAULT in self._users.configured:
-                remedy = "remove it from the line `user default`"
-            raise ConfigError(f"the user `default` has the old password too; {remedy}")
 
     @property
     def refused(self) -> str:

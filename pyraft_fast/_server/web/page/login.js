@@ -8,7 +8,7 @@ class Login {
     this.hasPrompted = false;
     for (const element of document.querySelectorAll(".log-in")) {
       element.addEventListener("click", async () => {
-        // A node with TLS shows its own host the figures over http, but takes no password there.
+        // A node with TLS shows its own host the figures over http, but no data.
         if ((await this.prompt())?.status === 403) location.protocol = "https:";
       });
     }

@@ -219,14 +219,17 @@ def test_the_default_user_may_be_restricted(node: FakeNode) -> None:
     assert late.ask("GET k") is None
 
 
-def test_the_password_of_the_settings_is_one_of_the_default_users(tmp_path: Path) -> None:
+def test_no_rule_changes_the_password_of_the_settings(tmp_path: Path) -> None:
     with running(tmp_path, password="own") as node:
         admin = client_of(node, "AUTH own")
-        assert "nopass" not in admin.ask("ACL LIST")[0]
-        assert admin.ask("ACL SETUSER default >other") == "OK"
-        assert [client_of(node).ask(f"AUTH {word}") for word in ("own", "other")] == ["OK", "OK"]
-        assert admin.ask("ACL SETUSER default nopass") == "OK"
-        assert client_of(node).ask("GET k").startswith("-NOAUTH"), "it cannot be opened"
+        (before,) = admin.ask("ACL LIST")
+        assert "nopass" not in before
+        for rule in (">other", "<own", f"#{'0' * 64}", "nopass", "RESETPASS", "reset"):
+            refusal = admin.ask(f"ACL SETUSER default -get {rule}")
+            assert "comes from --requirepass" in refusal
+        assert admin.ask("ACL LIST") == [before]
+        assert admin.ask("ACL SETUSER other on >other", refusal.partition("send ")[2]) == ["OK"] * 2
+        assert client_of(node).ask("AUTH own").startswith("-WRONGPASS")
 
 
 def test_commands_pipelined_behind_auth_run_as_the_new_user(tmp_path: Path) -> None:

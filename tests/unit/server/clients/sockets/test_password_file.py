@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._security import reloadable
 from pyraft_fast._tools.data.connection_flags import read_password
 from tests.unit.server.fake import FakeNode, running, service
@@ -80,19 +81,10 @@ def test_a_spoilt_file_locks_nobody_out(node: FakeNode, file: Path, text: str, r
     assert not any("spr" in line.replace(str(file), "") for line in node.lines)
 
 
-def test_a_change_is_refused_while_a_rule_keeps_the_old_password(
-    node: FakeNode, file: Path
-) -> None:
-    with node.client() as client:
-        client.ask("AUTH spring")
-        assert client.ask("ACL SETUSER default >spring") == "OK"
-        edit(node, file, "summer")
-        assert accepted(node, "spring", "summer") == ["spring"]
-        assert node.engine.status.info()["files_refused"] == "password"
-        (refusal,) = [line for line in node.lines if "old password too" in line]
-        assert client.ask(refusal.partition("; send ")[2]) == "OK"
-    node.in_loop(service(node).refresh_status)
-    assert accepted(node, "spring", "summer") == ["summer"]
+def test_a_stored_copy_does_not_keep_the_old_password_valid(node: FakeNode, file: Path) -> None:
+    node.in_loop(lambda: users_of(node.store).change("default", [">spring", ">winter"]))
+    edit(node, file, "summer")
+    assert accepted(node, "spring", "summer", "winter") == ["summer"]
 
 
 def test_a_late_start_does_not_bring_back_a_removed_password(file: Path) -> None:
