@@ -5,6 +5,7 @@ secrets. The plan is msgpack, and the reply is JSON.
 """
 
 import json
+import re
 from base64 import b64encode
 from itertools import islice
 from typing import Any, Final
@@ -17,7 +18,9 @@ from pyraft_fast.machines._classes.repairs import ITEMS_MAX, MISFITS, Action, Re
 from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._repair_times import check_zones, times_in
 from pyraft_fast.machines._state_report import masked_timer, shown_json
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.plain import as_output, encode, replace_scalars
+from pyraft_fast.machines._values.purpose import INSPECT
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -26,6 +29,8 @@ from pyraft_fast.machines._versions.renewal import items_in
 from pyraft_fast.machines._versions.schema import TABLE, Type
 
 ITEMS_COMPARED: Final = 1000  # to learn which kind of times a dict holds
+BINARY: Final = (bytes, bytearray, memoryview)
+PLAIN_TEXT: Final = re.compile(rb"[ -\[\]-~]*")  # without backslashes, which look like escapes
 
 
 class Plan(msgspec.Struct):
@@ -106,7 +111,25 @@ def _renewed_type(release: Release, field: RepairedField, source: CatalogEntry) 
 
 def _shown_key(field: RepairedField, name: str) -> str:
     table = field.table
-    return "" if table is None else shown_json(table.key_form, table.key_of(name)).decode()
+    if table is None:
+        return ""
+    return shown_json(table.key_form, table.key_of(name), _inspected).decode()
+
+
+def _inspected(form: ValueType, value: Any) -> Any:
+    """Like `form.inspected`, but without base64, in which three other bytes look like "test"."""
+    data = form.root.lower(value, INSPECT)
+    data = msgspec.to_builtins(data, builtin_types=BINARY, enc_hook=as_output)
+    for cls in BINARY:
+        data = replace_scalars(data, cls, _shown_bytes)
+    return data
+
+
+def _shown_bytes(data: bytes) -> str:
+    count = f"{len(data)} byte{'s' * (len(data) != 1)}"
+    if PLAIN_TEXT.fullmatch(data):
+        return f"<{count}: {str(data, 'ascii')}>"
+    return f"<{count} in hex: {data.hex()}>"
 
 
 def _change(field: RepairedField, plan: Plan, name: str, word: bytes) -> dict[str, Any]:
@@ -144,7 +167,7 @@ def _change(field: RepairedField, plan: Plan, name: str, word: bytes) -> dict[st
 
 
 def _shown(field: RepairedField, value: Any) -> str:
-    shown = shown_json(field.form, value).decode()
+    shown = shown_json(field.form, value, _inspected).decode()
     if isinstance(field.table, TimerTable) and value.command in field.table.secret_commands:
         return json.dumps(masked_timer(json.loads(shown)))
     return shown

@@ -61,8 +61,9 @@ def check_zones(new: Times, replaced: Times, others: Times) -> None:
         for value in values:
             where = f"{value.isoformat()} in {path}" if path else value.isoformat()
             if _zone_of(value) < _zone_of(model):
+                lacking = "zone name" if _zone_of(value) else "time zone"
                 raise CommandError(
-                    f"{where} lacks the time zone that the stored times have; if you mean "
+                    f"{where} lacks the {lacking} that the stored times have; if you mean "
                     f"theirs, write {_in_zone_of(model, value)}"
                 )
             if are_all_naive and _zone_of(value):

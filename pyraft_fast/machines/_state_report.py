@@ -187,12 +187,14 @@ def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:
     return keys_at(table.data, [*range(start, stop)])
 
 
-def shown_json(form: ValueType, value: Any) -> bytes:
+def shown_json(
+    form: ValueType, value: Any, inspect: Callable[[ValueType, Any], Any] = ValueType.inspected
+) -> bytes:
     """Return a value as JSON, or its `repr` if JSON cannot hold it, as with tuples for keys."""
     if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
         return _cut(repr(value[:VALUE_BYTES_MAX]))
     try:
-        data = msgspec.json.encode(form.inspected(value))
+        data = msgspec.json.encode(inspect(form, value))
     except TypeError, ValueError, OverflowError:
         data = json.dumps(repr(value)).encode()
     return data if len(data) <= VALUE_BYTES_MAX else _cut(data.decode())

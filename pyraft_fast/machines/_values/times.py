@@ -43,7 +43,12 @@ def lift_zoned(text: str, purpose: Purpose) -> datetime:
     try:
         # A Redis client must name a zone that we know. Other data must load even if we lack it.
         return read_zoned(text, needs_zone=purpose.is_text)
-    except ValueError, LookupError, OSError, OverflowError:
+    except ValueError, OverflowError:
+        raise msgspec.ValidationError(
+            f"{text!r:.100} is not a time such as 2027-01-31T10:00:00+01:00[Europe/Paris 0], "
+            "with a 0 after the name of its zone"
+        ) from None
+    except LookupError, OSError:
         raise msgspec.ValidationError(
             f"{text!r:.100} is not a time in a known time zone; the package tzdata has all names"
         ) from None

@@ -4,7 +4,7 @@ import json
 import re
 from collections import Counter, deque
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Annotated, Any, NamedTuple, NotRequired, TypedDict
 from uuid import UUID, uuid4
@@ -26,6 +26,7 @@ from pyraft_fast.machines._repair_preview import Plan
 from pyraft_fast.ready import Config, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.testing import Cluster
 from pyraft_fast.testing._consensus import InMemoryConsensus
+from tests.support.manual import DOCS
 from tests.unit.tools.copies import holding, repair, stored
 
 
@@ -224,6 +225,60 @@ def test_a_time_of_another_kind_is_refused_with_its_spelling(
     shop = item(datetime | None, *values)
     spelling = shop.refusal(typed, name).rpartition("write ")[2]
     assert shop.set(spelling, name) == repr(meant.replace(hour=11))
+
+
+def test_the_refusal_of_a_time_names_its_true_cause(item: Any) -> None:
+    shop = item(datetime, PARIS)
+    assert "lacks the zone name" in shop.refusal("2027-01-31T09:00:00Z")
+    assert "tzdata" in shop.refusal("2027-01-31T10:00:00+01:00[Mars/Olympus 0]")
+    refusal = shop.refusal("2027-01-31T10:00:00+01:00[Europe/Paris]")
+    assert "tzdata" not in refusal
+    assert shop.set(re.findall(r"such as (.*?]),", refusal)[0]) == repr(PARIS.replace(hour=10))
+
+
+def test_the_manuals_spellings_are_read(item: Any) -> None:
+    table = (DOCS / "sql.md").read_text().partition("| value | write |")[2].partition("\n\n")[0]
+    rows = [row.split("|")[2].split("`")[1::2] for row in table.splitlines()[2:]]
+    offsets, zoned, naive, spans, in_json, _ = rows
+    ten = datetime.fromisoformat("2027-01-31T10:00+01:00")
+    for typed, meant in (
+        *zip(offsets, [AWARE, ten], strict=True),
+        (zoned[0], PARIS.replace(hour=10)),
+        (naive[0], NAIVE),
+        *((span, timedelta(days=40, hours=1)) for span in spans),
+        (in_json[0], b"test"),
+    ):
+        assert item(type(meant), meant).set(typed, "new") == repr(meant)
+
+
+@dataclass
+class Scan:
+    data: bytes
+
+
+@pytest.mark.parametrize(
+    ("kind", "typed", "shown"),
+    [
+        (bytes, "test", '"<4 bytes: test>"'),
+        (bytes, r"\xFF", '"<4 bytes in hex: 5c784646>"'),
+        (bytes, "\udcff", '"<1 byte in hex: ff>"'),
+        (Scan, '{"data": "test"}', '{"data": "<3 bytes in hex: b5eb2d>"}'),
+        (RootModel[list[bytes]], '["test"]', '{"root": ["<4 bytes: test>"]}'),
+        (set[bytes], '["dGVzdA=="]', '["<4 bytes: test>"]'),
+        (dict[bytes, bytearray], '{"YQ==": "test"}', '{"<1 byte: a>": "<3 bytes in hex: b5eb2d>"}'),
+    ],
+)
+def test_the_preview_shows_the_bytes_that_are_stored(kind: Any, typed: str, shown: str) -> None:
+    class Disk(Machine):
+        files: dict[bytes, kind]
+
+        @write
+        def touch(self) -> None: ...
+
+    with Cluster(Disk, nodes=1) as cluster:
+        for sign, action, *value in ("+", "set", typed), ("-", "delete"):
+            _, said = repair(cluster, action, "disk", "files", "key", *value)
+            assert f'{sign} "<3 bytes: key>": {shown}\n' in said
 
 
 def test_a_time_inside_a_list_keeps_its_zone(item: Any) -> None:

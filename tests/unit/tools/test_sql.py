@@ -3,6 +3,7 @@
 import csv
 import io
 import math
+import re
 import signal
 import socket
 import sys
@@ -302,6 +303,12 @@ def parcels() -> Bench:
             ["1"],
         ),
         ("SELECT key FROM t WHERE {} IN (1, 2)", ("(extra->'weight')", "extra.weight::DOUBLE"), []),
+        ("SELECT key FROM t WHERE {} = 1", ("(extra->>'weight')", "extra.weight::DOUBLE"), []),
+        ("SELECT key FROM t WHERE price = {}", ("'1.554'", "1.554"), []),
+        ("SELECT key FROM t WHERE price < {}", ("'100'", "100"), ["1"]),
+        ("SELECT key FROM t WHERE price IN (2, {})", ("'1.554'", "1.554"), []),
+        ("SELECT key FROM t WHERE key = {}", ("'1.4'", "1.4"), []),
+        ("SELECT key FROM t WHERE price::VARCHAR = {}", ("2", "'2'"), []),
         (
             "SELECT {} FROM t UNION ALL SELECT sum(price * price) FROM t",
             ("sum(price)", "sum(price)::DECIMAL(38, 4)"),
@@ -335,6 +342,9 @@ def test_a_query_that_duckdb_would_round_is_refused_with_advice(
         ("sum(price) + sum(price * price)", Decimal("3.9525")),
         ("sum(price) BETWEEN 1.549 AND 1.551", True),
         ("median(price)", Decimal("1.55")),
+        ("key = '1'", True),
+        ("price = DECIMAL '1.554' OR price = DECIMAL(9, 3) '1.554'", False),
+        ("price = '1.55'::DECIMAL(9, 2)", True),
     ],
 )
 def test_written_and_harmless_casts_are_allowed_in_views_too(
@@ -345,6 +355,24 @@ def test_written_and_harmless_casts_are_allowed_in_views_too(
             pass
         for query in f"SELECT {expression} FROM t", "FROM v":
             assert answer(database, query) == [(expected,)]
+
+
+def test_a_pivot_does_not_round_a_quoted_number(parcels: Bench) -> None:
+    query = "PIVOT (SELECT key FROM t WHERE price <> {}) ON key {} USING count(*)"
+    for columns_, problem in ("", "may round '1.554'"), ("IN (1)", "would round"):
+        with pytest.raises(RaftException, match=problem):
+            ask(parcels, query.format("'1.554'", columns_))
+        assert ask(parcels, query.format("1.554", columns_)) == [(1,)]
+
+
+def test_a_table_is_summarized(parcels: Bench) -> None:
+    assert [row[0] for row in ask(parcels, "SUMMARIZE t")] == ["key", "price", "extra"]
+
+
+def test_the_manuals_average_has_the_places_that_it_asks_for() -> None:
+    (advised,) = re.findall(r"`(decimal_average\(.*?)`", (DOCS / "sql.md").read_text())
+    bench = holding(dict[int, Point], {at: Point(0, Decimal(at)) for at in (1, 2)})
+    assert ask(bench, f"SELECT decimal_average(price), {advised} FROM t") == [(2, Decimal("1.5"))]
 
 
 def test_the_examples_beside_the_manuals_types_are_right() -> None:
