@@ -208,6 +208,7 @@ class ScriptedNode:
             get_raw={}.get,
             deadlines=None,
             level=LEVEL,
+            agreement=SimpleNamespace(index=0),
             outcome=SimpleNamespace(log=[], add_failure=self.noted("failure")),
             databases=SimpleNamespace(
                 attach_once=lambda once: None,

@@ -116,7 +116,7 @@ def pop_left(value: Any, count: int) -> list[object]:
     """Remove and return up to `count` elements from the front."""
     if not _is_plain(value):
         return [value.popleft() for _ in range(min(count, len(value)))]
-    elements = value[:count]
+    elements: list[object] = value[:count]
     del value[:count]
     return elements
 
@@ -328,7 +328,8 @@ def do_lrange(context: Context, words: Words) -> list[object]:
     start, stop = clip(start, end, len(_list(value)))
     if start >= stop:
         return []
-    return value[start:stop] if _is_plain(value) else value.between(start, stop)
+    elements: list[object] = value[start:stop] if _is_plain(value) else value.between(start, stop)
+    return elements
 
 
 @COMMANDS.read(

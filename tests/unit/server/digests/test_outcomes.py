@@ -143,9 +143,9 @@ def log_at(level: int, folder: Path) -> FakeLog:
     return log
 
 
-def crash_after(folder: Path, *commands: str, **settings: Any) -> FakeLog:
-    """Follow a leader at level 4, where a replay runs the writes of machines again."""
-    log = log_at(4, folder)
+def crash_after(folder: Path, *commands: str, level: int = 4, **settings: Any) -> FakeLog:
+    """Follow a leader. At level 4 a replay runs the writes of machines again."""
+    log = log_at(level, folder)
     for command in ("fill", *commands):
         log.append_commands(shlex.split(command))
     log.role = FOLLOWER
@@ -249,7 +249,7 @@ def test_a_single_node_stops_if_a_script_replays_differently(tmp_path: Path) -> 
 
 @pytest.mark.parametrize("command", HANDLER_WRITES)
 def test_a_single_node_stops_if_a_handler_replays_differently(tmp_path: Path, command: str) -> None:
-    log = crash_after(tmp_path, command)
+    log = crash_after(tmp_path, command, level=LEVEL)
     OUTSIDE["fee"] = 20
     failure, _ = replay(tmp_path, log)
     assert f"{command.split()[0]!r} has another outcome" in failure
@@ -258,7 +258,7 @@ def test_a_single_node_stops_if_a_handler_replays_differently(tmp_path: Path, co
 
 
 def test_answers_and_steps_on_the_way_are_no_outcome(tmp_path: Path) -> None:
-    log = crash_after(tmp_path, "total")
+    log = crash_after(tmp_path, "total", level=LEVEL)
     OUTSIDE["fee"] = 20
     assert replay(tmp_path, log) == ("", "")
 
@@ -302,7 +302,7 @@ def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
         eventually(lambda: "h" in node.data)
         assert node.store.level == 3
         node.in_loop(lambda: service(node).replica.second_passed([]))
-        assert service(node).replica.checks.monitor.running_digest.sampled == (0, 0)
+        assert service(node).replica.checks.monitor.running_digest.sampled[1] == 0
     assert not list(tmp_path.glob("*.outcomes*"))
 
 
@@ -338,6 +338,7 @@ def test_entries_that_replace_lost_ones_raise_no_alarm(tmp_path: Path) -> None:
 
 def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
     with started(tmp_path, FakeLog()) as node, node.client() as client:
+        eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
         for _ in range(4):
             for _ in range(20):
                 client.ask("total")
@@ -349,13 +350,12 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
 
 def report_of(node: FakeNode, wrong: int = 0) -> DigestReport:
     running_digest = service(node).replica.checks.monitor.running_digest
-    return DigestReport(
-        SAMPLED, running_digest.index, (0, running_digest.sampled[1] ^ wrong), None, []
-    )
+    since, total = running_digest.sampled
+    return DigestReport(SAMPLED, running_digest.index, (since, total ^ wrong), None, [])
 
 
 def test_two_nodes_that_differ_serve_nobody_until_the_third_decides(tmp_path: Path) -> None:
-    log = crash_after(tmp_path, "SET key value")
+    log = crash_after(tmp_path, "SET key value", level=LEVEL)
     log.role = FakeLog().role
     of_three(log)
     with started(tmp_path, log) as node, node.client() as client:
