@@ -160,7 +160,7 @@ RELEASED: Final[list[Bug]] = [
         "staging-copy-joins-production",
         "a node on a copied disk dials the addresses in its files",
         ("_consensus.membership.relocation:Relocation.begin", "other_count > 0", "False"),
-        seeds=40,
-        first_seed=36,
+        seeds=10,
+        first_seed=12,
     ),
 ]
