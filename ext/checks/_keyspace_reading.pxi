@@ -13,7 +13,7 @@ from decimal import getcontext
 @cython.final
 @cython.internal
 cdef class ReadCopies:
-    """What the running read has got. Within one command, a key always gives the same object."""
+    """The values of the running read. Within one command, a key always gives the same object."""
 
     cdef dict by_key
     cdef bint is_behind_barrier  # it gets stored containers

@@ -36,7 +36,9 @@ cdef inline Py_ssize_t valid_index(object items, object index) except -2:
     if not PyIndex_Check(index):
         return -1
     cdef Py_ssize_t size = len(items), at = PyNumber_AsSsize_t(index, NULL)
-    return -1 if not -size <= at < size else at + size if at < 0 else at
+    if at < 0:
+        at += size
+    return at if 0 <= at < size else -1
 
 
 cdef object elements_to_add(object items, object added):

@@ -139,7 +139,7 @@ cdef bint is_tagged_key(object key, int depth=0) except -1:
 
 
 cdef object scalar_of(object value):
-    """What is stored for a value that `is_replaced`."""
+    """The stored form of a value that `is_replaced`."""
     if PyUnicode_Check(value):
         return str.__str__(value)
     return int.__int__(value) if PyLong_Check(value) else with_fixed_zone(value)

@@ -1037,7 +1037,7 @@ class Settings:
 
     @property
     def place(self) -> str:
-        """Where clients find the node: its address, or its Unix socket if it opens no port."""
+        """The node's address for clients, or its Unix socket if it opens no port."""
         return self.unix_socket if self.unix_socket and self.is_unix_only else self.addr
 
     @property

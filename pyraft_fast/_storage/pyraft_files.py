@@ -118,7 +118,7 @@ def set_aside(folder: str, nid: str) -> bool:
 
 
 def current_path(path: str) -> str:
-    """Where a file is, if `set_aside` may have moved it."""
+    """The path of a file that `set_aside` may have moved."""
     moved = os.path.join(os.path.dirname(path), KEPT, os.path.basename(path))
     return moved if os.path.exists(moved) and not os.path.exists(path) else path
 

@@ -168,7 +168,9 @@ class Typer:
         texts = dict(sorted(numbers, key=lambda pair: len(pair[1])))
         spelled = ["NaN" if number.is_nan() else texts[number] for number in values]
         ordered = [texts[number] for number in sorted(texts)]
-        return Typed(self._create_enum(ordered + ["NaN"] * (len(numbers) < len(values))), spelled)
+        if "NaN" in spelled:
+            ordered.append("NaN")
+        return Typed(self._create_enum(ordered), spelled)
 
 
 def _declared_classes(readers: list[Reader]) -> set[type]:
@@ -210,7 +212,8 @@ def _seconds(span: timedelta) -> Decimal:
 
 def _interval(span: timedelta) -> str:
     """Give both parts the sign, so that minus one hour is not shown as "-1 day 23:00:00"."""
-    sign, length = "-" * (span.days < 0), abs(span)
+    sign = "-" if span.days < 0 else ""
+    length = abs(span)
     microseconds = length.seconds * 1_000_000 + length.microseconds
     return f"{sign}{length.days} days {sign}{microseconds} microseconds"
 
