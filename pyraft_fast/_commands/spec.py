@@ -86,7 +86,6 @@ class CommandSpec:
     words_max: int = UNLIMITED
     source: Source = Source.HANDLER
     level: int = 1  # the agreement level that introduced it
-    level_for: Callable[[Words], int] | None = None  # a later one for some calls, or else 0
     subcommands: Mapping[str, CommandSpec] = field(default_factory=dict)
 
     # Documentation

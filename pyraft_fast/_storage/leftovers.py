@@ -15,13 +15,13 @@ from pyraft_fast._storage.names import NodeFile
 
 
 def delete_leftovers(disk: Disk, folder: str, nid: str) -> None:
-    """Durably delete what migrations, repairs, `restore`, `recover` and earlier clusters have left.
+    """Durably delete the copies from migrations, upgrades, repairs, `restore` and `recover`.
 
     Raises StorageError.
     """
     start = re.escape(names.prefix(nid))
     is_copy = re.compile(
-        rf"(before-.+-(v|drops)\d+-{re.escape(quote(nid, safe=''))}\.dat"
+        rf"(before-(.+-v|.+-drops|level)\d+-{re.escape(quote(nid, safe=''))}\.dat"
         rf"|{re.escape(NodeFile.DISCARDED.name_for(nid))})(\.tmp)?"
         rf"|{re.escape(NodeFile.LOAD.name_for(nid) + names.TEMPORARY)}"
         rf"|{start}.*{re.escape(names.KEPT)}"

@@ -32,6 +32,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.recover/                                the new files that `recover` builds
     raft_<nid>.recover-out, raft_<nid>.recover-in      its progress in swapping them in
     before-recover-<nid>-<time>/                       the files that it replaced
+    before-level<level>-<nid>.dat                      a snapshot for the previous release
 
 Segments are ordered by the sequence number inside them, not by name. After a truncation, two
 segments can start at the same index.
@@ -217,6 +218,11 @@ def parse_recover_mark(name: str) -> str | None:
 def backup_folder_name(nid: str, time_text: str) -> str:
     """The folder in which `recover` keeps the files it found."""
     return f"{BACKUP}{quoted(nid)}-{time_text}"
+
+
+def before_level_name(nid: str, level: int) -> str:
+    """The name of the snapshot that a node saves before the cluster rises to `level`."""
+    return f"before-level{level}-{quote(nid, safe='')}{SNAPSHOT}"
 
 
 def parse_segment(name: str) -> SegmentName | None:

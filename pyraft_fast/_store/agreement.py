@@ -13,9 +13,8 @@ proposes to refuse `price` because of node 1. Once all nodes have version 2, it 
 version. A `price` logged between the two proposals has no effect on any node.
 
 New clusters start at the highest level. A cluster below LEVEL_MIN takes no writes, and rises to it
-by itself. From there it moves up when all members know the level and a feature needs it, or on
-RAFT.UPGRADE. Until then, nodes can be downgraded. Level 1 has no agreement: each node runs the
-handlers in its own table.
+by itself. From there it moves up when all members of all groups know the next level. Until then,
+nodes can be downgraded. Level 1 has no agreement: each node runs the handlers in its own table.
 
 This module has only the agreement's types and encoding. `_server.upgrades` negotiates it.
 """
@@ -29,6 +28,8 @@ from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 13  # the highest level that this release supports
 LEVEL_MIN: Final = 11  # lower levels are replayed, but take no new writes
+
+UNFINISHED_UPGRADE: Final = "the cluster's upgrade is not finished; see `pyraft-fast status`"
 
 # These are the command names of agreement entries. A release that does not know a name logs it, so
 # each is worded as advice: "no handler 'this needs a newer release: agree'".
@@ -143,6 +144,14 @@ class Agreement(NamedTuple):
         """The agreement as msgpack, for log entries and snapshots."""
         commands = {name: plain_value(value) for name, value in sorted(self.commands.items())}
         return packb([self.level, commands, self.shift_ms, self.index])
+
+
+class GroupLevels(NamedTuple):
+    """How far a group is on its way to the next level; see `_server.upgrades.rise`."""
+
+    known: int = 0  # the highest level that all its members know
+    saved: int = 0  # the highest for which they are all running and have saved a snapshot
+    agreed: int = 0  # the level in force
 
 
 def read_agreement(data: bytes) -> Agreement:

@@ -84,7 +84,7 @@ def _parser() -> argparse.ArgumentParser:
 
 def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
     level, possible = report["level"], min(report["nodes"].values())
-    advice = f"; RAFT.UPGRADE raises it to {possible}" if possible > level else ""
+    advice = f"; all nodes know level {possible}" if possible > level else ""
     yield f"cluster: level {level}{advice}"
     for nid, known in report["nodes"].items():
         yield f"  node {nid} " + (f"knows level {known}" if known else "has not reported")

@@ -20,6 +20,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import UNFINISHED_UPGRADE
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._classes.machine import Machine, read, write
 
@@ -86,7 +87,7 @@ class Config(Machine):
         A watcher that has yet to hear of one of those removals gets `Forgotten`.
         """
         if self._work.store.level < rules.FORGOTTEN_NAMES:  # an older node would not tell it
-            raise CommandError("this needs release 0.13 on all nodes, and then RAFT.UPGRADE")
+            raise CommandError(UNFINISHED_UPGRADE)
         removed = [name for name, entry in self.entries.items() if entry.value is None]
         for name in removed:
             version = self.entries.pop(name).version

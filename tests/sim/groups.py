@@ -403,7 +403,6 @@ class GroupPair:
             second.grow()
         self.wait("both groups join", self.is_at_rest)
         for group in self.groups:
-            group.operator.upgrade_later()
             self.wait("the group has the newest level", group.operator.has_upgraded)
         # Nobody could stop the founder if its files were put back from the time when it was alone.
         second.machines["1"].past.clear()

@@ -7,8 +7,8 @@ still remembers theirs. No protocol survives more than that.
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._raft.work import Role
-from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.consensus import ConsensusRequest
+from pyraft_fast._storage import names, snapshot
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.future import Future
 from tests.sim.disk import is_of_log
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 UNNOTICED_SECONDS = 0.2  # until the nodes have compared their digests
 CHANGE_SECONDS = 5.0  # a requested change happens within this time or not at all
-UPGRADE_SECONDS_MAX = 2.0  # between two attempts to raise the level
 
 
 class Operator:
@@ -203,25 +202,19 @@ class Operator:
             machine.service.replica.link.ask, future, ConsensusRequest(name, fields)
         )
 
-    def upgrade_later(self) -> None:
-        """Send RAFT.UPGRADE to some node after a while, and repeat that until it has worked."""
-        world = self.simulation.world
-        world.harness.after(world.random.uniform(0.0, UPGRADE_SECONDS_MAX), self._upgrade)
-
-    def _upgrade(self) -> None:
-        if self.has_upgraded():
-            return
-        self.upgrade_later()
-        if members := self.simulation.members():
-            machine, words = self.simulation.world.random.choice(members), ["raft.upgrade"]
-            machine.log_event("is asked to raise the level")
-            machine.call_soon(machine.service.call, Call(words, 0, Future(words)))
-
     def has_upgraded(self) -> bool:
         members = self.simulation.members()
         if any(".log" in path for one in members for path in one.disk.files):
             return False
         return bool(members) and all(one.host.store.level == LEVEL for one in members)
+
+    def check_way_back(self) -> None:
+        """Check that the previous release could restore the snapshots from before the rise."""
+        for machine in self.simulation.members():
+            path = names.joined(machine.folder, names.before_level_name(machine.nid, LEVEL))
+            if path in machine.disk.files:  # a node may have lost its disk, or joined later
+                level = snapshot.read_meta(path, machine.disk).level
+                require(level < LEVEL, "a snapshot for the way back has the old level", path)
 
     def is_settled(self) -> bool:
         """Return whether every node that should be in the cluster is serving."""

@@ -281,20 +281,16 @@ class Simulation:
                 self.progress.begin()
             if shape.kinds:
                 self._leave_behind()
-            # An old cluster with handlers compares no digests until its level has risen.
-            needs_digests = {"old counters", "nodes differ"} <= shape.features
-            is_upgraded = "old level" in shape.features or needs_digests
-            if is_upgraded:
-                self.operator.upgrade_later()
             self.nemesis.begin()
             self.histories.begin()
             begin = world.now if shape.features else 0.0
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
-            if is_upgraded:
+            if not shape.features.isdisjoint({"old counters", "old level"}):
                 is_done = world.run(world.now + HEAL_SECONDS, self.operator.has_upgraded)
                 require(is_done, "the level rises, and the logs are renamed, once all are back")
+                self.operator.check_way_back()
             self.neighbours.end()
             self.nemesis.is_careless = False
             if "bad calls" in shape.features:

@@ -7,7 +7,7 @@ import pytest
 
 from pyraft_fast import Leases, Machine, Table, read, write
 from pyraft_fast._store import ttl_pause
-from pyraft_fast._store.agreement import AGREE, LEVEL
+from pyraft_fast._store.agreement import AGREE
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing._programs import BuiltIn
@@ -73,7 +73,7 @@ def scene(monkeypatch: pytest.MonkeyPatch) -> Iterator[QuietCluster]:
     monkeypatch.setattr(simulated, "SimHost", Host)
     with QuietCluster(3, digests="all", drift=0.0, kinds=()) as made:
         wait(made, 1)
-        assert ask(made, "raft.upgrade") == LEVEL
+        made.until(made.simulation.operator.has_upgraded)
         yield made
 
 

@@ -36,6 +36,7 @@ fields are:
 - Scripts: scripts_stopped (the names of those that a limit has stopped after they had written).
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
   and versions_needed; see `_server.upgrades.versions`. The members' kinds of CPU are in processors.
+- level_delay: what the rise to level_known waits for, as text.
 - machines: dicts with the name, version and items of each typed machine.
 - timers: dicts with the counts of each field of timers; see `MachineVersions.timer_counts`.
 - clock_off_ms: how far this host's clock is ahead of the cluster's.
@@ -122,6 +123,7 @@ _RAFT_LINES: Final = {
     "last_repair": "last_repair",
     "level": "level",
     "level_known": "level_known",
+    "level_delay": "level_delay",
     "clock_off_ms": "clock_off_ms",
     "digests": "digests",
     "digests_count": "digests_count",

@@ -25,11 +25,9 @@ from pyraft_fast._commands.spec import (
 )
 from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._store import rules
-from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.codes import freeze
 from pyraft_fast._store.words import (
     Words,
-    alone,
     arity_error,
     integer,
     option,
@@ -134,20 +132,16 @@ def do_bgrewriteaof(node: AdminHost, words: Words) -> Status:
     return Status("Background append only file rewriting started")
 
 
-@COMMANDS.write(
+@COMMANDS.local(
     "RAFT.UPGRADE",
     "0.3.0",
-    "Switches an upgraded cluster to the rules of this release.",
+    "Waits until an upgraded cluster follows the rules of this release.",
     group="cluster",
     level=3,
-    grows=False,
     acl=ADMIN,
-    level_for=lambda words: LEVEL,
 )
-def do_upgrade(node: AdminHost, words: Words) -> int:
-    """Return the level in force. Admitting the command has already raised it."""
-    alone(words)
-    return int(node.store.level)
+def do_upgrade(node: AdminHost, words: Words) -> Future:
+    return node.engine.requests.await_rise()
 
 
 @COMMANDS.write(

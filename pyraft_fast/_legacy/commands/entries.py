@@ -7,11 +7,12 @@ from typing import Any, Final, NoReturn
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.acl.run_as import AS, do_as, run_as
 from pyraft_fast._commands.acl.users import users_of
+from pyraft_fast._commands.admin.raft_control import do_upgrade
 from pyraft_fast._commands.admin.shared_settings import do_share
 from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.envelope import inner_name
-from pyraft_fast._commands.spec import CommandSpec, Source
+from pyraft_fast._commands.spec import WRITE, CommandSpec, Source
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy import rules
 from pyraft_fast._store.agreement import Agreement, HandlerVersion, unpinned
@@ -19,7 +20,7 @@ from pyraft_fast._store.entries import do_repair
 from pyraft_fast._store.rules import CHECKED_WRAPPERS, COMPUTED_WRITES
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.targets import SYSTEM_TARGET, database_of
-from pyraft_fast._store.words import Handler, Words
+from pyraft_fast._store.words import Handler, Words, alone
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
 GROUP_ENTRY: Final = "groups"
@@ -49,6 +50,8 @@ def as_replayed(spec: CommandSpec, level: int, target: int, name: str) -> Comman
         return replace(spec, source=Source.MACHINE)  # every node runs the program's code
     if any(function is handler and level < first for handler, first in FIRST_LEVELS):
         return replace(spec, function=_refuse)
+    if function is do_upgrade:  # releases up to 0.12 have logged it
+        return replace(spec, function=_report_level, kind=WRITE, grows=False)
     if function is do_once and level < rules.MACHINE_CATALOG:
         return replace(spec, function=_once_without_pins)
     if function is do_as and level < rules.CARRIED_RULES:
@@ -73,6 +76,11 @@ def early_pin(agreement: Agreement, called: str) -> RaftException:
 
 def _refuse(context: Context, words: Words) -> NoReturn:
     raise TryAgain("this came into the log before all nodes knew it; try again")
+
+
+def _report_level(context: Context, words: Words) -> int:
+    alone(words)
+    return int(context.store.level)
 
 
 def _once_without_pins(context: Context, words: Words) -> object:

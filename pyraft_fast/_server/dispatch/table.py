@@ -63,7 +63,6 @@ from pyraft_fast._server.groups.interface import (
 )
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.versions import Versions
-from pyraft_fast._store import agreement
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.copies import detach_other
 from pyraft_fast._store.databases import name_in
@@ -297,14 +296,9 @@ class DispatchTable:
         if not spec.write:
             return hooks
 
-        # Some options need a higher level than their command. At LEVEL, the newest, all are
-        # allowed. This replaces no check: only machines' writes have a `prepare`, and only
-        # built-in commands a `level_for`.
-        level_for = spec.level_for if self._host.store.level < agreement.LEVEL else None
         return hooks._replace(
             noop=None if spec.noop is None else self._noop(spec, spec.noop, target),
-            prepare=partial(self._need_level, spec.name, level_for) if level_for else spec.prepare,
-            prepare_if=level_for,
+            prepare=spec.prepare,
             grows=None if spec.grows is False else partial(may_grow, spec, self._host),
         )
 
@@ -314,11 +308,6 @@ class DispatchTable:
             noop = partial(_on_copy, noop)
         noop = self._reading(spec, noop, target)
         return self._bind(spec, target, _with_text(spec, noop), writes=False)
-
-    def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
-        error = self._versions.negotiator.need(level_for(words), name)
-        if error is not None:
-            raise error
 
     def find_logged(self, target: int, spelling: object) -> BoundCommand | None:
         """Look up a command from the log. Returns None if this node lacks it."""

@@ -6,6 +6,7 @@ cluster never contacts the one that it came from. Group 0 supplies everything th
 
 from collections.abc import Iterable, Iterator
 from itertools import product
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -107,6 +108,23 @@ class BackupParts:
         write_snapshot(path, meta._replace(keys=count, level=level), items())
 
 
+def merge_saved(snapshots: Iterable[str], path: str) -> None:
+    """Write a backup from one snapshot of each group, given in any order. Raises StorageError."""
+    states = {snapshot: _survey(snapshot)[0] for snapshot in snapshots}
+    if len({state.cluster for state in states.values()}) > 1:
+        raise StorageError("these snapshots belong to different clusters")
+    listed = max((state.directory for state in states.values()), key=attrgetter("version")).groups
+    if missing := listed.keys() - {state.number for state in states.values()}:
+        raise StorageError(f"the snapshot of group {min(missing)} is missing")
+
+    parts = BackupParts()
+    for snapshot in sorted(states, key=lambda snapshot: states[snapshot].number):
+        parts.add(snapshot)
+    if parts.wanted():
+        raise StorageError("slots have moved between these snapshots; restore an earlier backup")
+    parts.merge(path)
+
+
 def _shift_ms(meta: Meta) -> int:
     return read_agreement(meta.agreement).shift_ms
 
@@ -129,7 +147,7 @@ def _survey(path: str) -> tuple[State, list[int]]:
             counts[slot_of(item.key)] += 1
         elif (store, item.key) == (STORE, KEY):  # named stores follow the databases
             return decode(item.value, State), counts
-    raise StorageError("a node sent a snapshot that does not belong to a group")
+    raise StorageError(f"the snapshot {path} does not belong to a group")
 
 
 def _kept(path: str, owned: Slots, ahead_ms: int, is_first: bool) -> Iterator[Item]:

@@ -72,6 +72,7 @@ class Gossip:
             raft_cluster=membership.cluster,
             replaced=replaced_clusters(membership.ancestors, membership.cluster),
             voters=[member_id(token, voter) for voter in local_node.voters()],
+            levels=local_node.levels(),
         )
         self._receive(state.number, report)
         return report

@@ -13,6 +13,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.groups.codec import encode
 from pyraft_fast._server.groups.router import Router
 from pyraft_fast._server.groups.state import ENTRY
+from pyraft_fast._store.agreement import GroupLevels
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future, run_serving_callback
@@ -97,6 +98,10 @@ class LocalNode(ABC):
     @abstractmethod
     def members(self) -> list[dict[str, Any]]:
         """The group's members, as in `_commands.admin.info`."""
+
+    @abstractmethod
+    def levels(self) -> GroupLevels:
+        """How far the group is on its way to the next level."""
 
     @abstractmethod
     def why_not_ready(self) -> str:

@@ -19,6 +19,7 @@ from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.admin.info import split_addr
 from pyraft_fast._server.groups.slots import NONE, Slots
 from pyraft_fast._server.groups.state import FIRST, Claim, GroupMember, Listing, State, merged
+from pyraft_fast._store.agreement import GroupLevels
 from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException
 
 REPLACED_ADVICE: Final = (
@@ -39,6 +40,7 @@ class Report(Struct):
     raft_cluster: int = 0  # the id
     replaced: list[int] = field(default_factory=list)  # the ids that `recover` has given up
     voters: list[str] = field(default_factory=list)  # ids of members
+    levels: GroupLevels = GroupLevels()
 
 
 class ListingUpdate(Listing):
@@ -111,7 +113,9 @@ class Topology:
 
     def lose(self, number: int) -> None:
         self.lost.add(number)
-        self.reports[number].is_serving = False
+        report = self.reports[number]
+        report.is_serving = False
+        report.levels = report.levels._replace(saved=report.levels.agreed)
 
     def mark_removed(self) -> None:
         self.is_removed = True
@@ -133,6 +137,10 @@ class Topology:
     def first_raft_cluster(self) -> int:
         """The id of group 0's Raft cluster, or 0 until that group has reported."""
         return self.reports[FIRST].raft_cluster if FIRST in self.reports else 0
+
+    def levels_beside(self, own: int) -> dict[int, GroupLevels]:
+        """The levels that all groups but one have reported."""
+        return {number: report.levels for number, report in self.reports.items() if number != own}
 
     def slots_of(self, number: int) -> Slots:
         """The slots of a group."""

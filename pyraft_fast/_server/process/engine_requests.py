@@ -66,6 +66,13 @@ class OperatorRequests:
         """Fetch the current state of consensus as a dict, whereas INFO's may be a second old."""
         return self._ask("status")
 
+    def await_rise(self) -> Future:
+        """Answer with the level once it is the newest; see `LevelRise.wait`."""
+        future = Future(("upgrade",))
+        return self._calls.in_loop_soon(
+            future, lambda service: service.replica.agreement.await_rise(future)
+        )
+
     def read_entries(self, index: int) -> Future:
         """Ask consensus for committed entries; see `LogExport.read`."""
         return self._ask("entries", index)

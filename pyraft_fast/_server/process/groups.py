@@ -38,7 +38,7 @@ from pyraft_fast._server.groups.interface import (
     group_logs,
 )
 from pyraft_fast._server.replica.replica import Replica
-from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.agreement import MACHINES, GroupLevels
 from pyraft_fast._store.kinds import TASK_LOCK
 from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ConfigError, RaftException
@@ -63,7 +63,7 @@ class GroupNode(LocalNode):
         super().__init__(host, context.settings, context.loop, front.dispatch_table.router)
         self.agent: Agent | None = None
         self._link, self._state = replica.link, replica.state
-        self._limit = replica.memory.limit
+        self._limit, self._rise = replica.memory.limit, replica.agreement.rise
         self._roles, self._availability = replica.cluster.roles, replica.cluster.availability
         self._readiness, self._owner = replica.readiness, owner
         self._front, self._gate, self._waits = front, front.gate, waits
@@ -245,6 +245,9 @@ class GroupNode(LocalNode):
         peers = {peer.get("nid"): peer for peer in self._owner.status.get("peers", [])}
         members = self._front.members().members
         return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
+
+    def levels(self) -> GroupLevels:
+        return self._rise.levels()
 
     def why_not_ready(self) -> str:
         return self._readiness.why_not()

@@ -12,8 +12,11 @@ from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._server.upgrades.rise import LevelRise
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store.agreement import GroupLevels
 from pyraft_fast._store.words import Words
+from pyraft_fast.future import Future
 
 
 class AgreementOwner(VersionOwner, Protocol):
@@ -30,7 +33,7 @@ class AgreementOwner(VersionOwner, Protocol):
 
 
 class AgreementSubsystem(Subsystem):
-    """Owns `versions`, the `stall` and the `dispatch_table`."""
+    """Owns `versions`, the `stall`, the `dispatch_table` and the `rise` of the level."""
 
     def __init__(
         self, context: Context, connection_commands: Commands, owner: AgreementOwner
@@ -44,6 +47,8 @@ class AgreementSubsystem(Subsystem):
         self.dispatch_table = DispatchTable(
             host, self.versions, connection_commands, owner.answer_machine_write
         )
+        announcer, negotiator = self.versions.announcer, self.versions.negotiator
+        self.rise = LevelRise(host, loop, announcer, negotiator, self._other_groups, owner)
 
     @property
     def machines(self) -> MachineVersions:
@@ -60,6 +65,18 @@ class AgreementSubsystem(Subsystem):
     def retire_machines(self) -> None:
         """Become a node whose program has no machines."""
         self.versions.announcer.retire_machines()
+
+    def receive_program(self, nid: str, note: bytes) -> None:
+        """Take another node's announcement. Raises ProtocolError."""
+        self.versions.receive_program(nid, note)
+        self.rise.advance()
+
+    def await_rise(self, answer: Future) -> None:
+        self.rise.wait(answer)
+
+    def _other_groups(self) -> dict[int, GroupLevels]:
+        router = self.dispatch_table.router
+        return {} if router.state is None else router.topology.levels_beside(router.state.number)
 
     def begin(self) -> None:
         self.versions.refresh()
@@ -79,10 +96,12 @@ class AgreementSubsystem(Subsystem):
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         self.versions.tick()
+        self.rise.advance()
 
     def info(self) -> dict[str, Any]:
         return {
             **self.versions.info(),
+            "level_delay": self.rise.delay(),
             "handlers_failed": sum(self.dispatch_table.failures.values()),
             "command_stats": self.dispatch_table.command_stats,  # not a copy
         }

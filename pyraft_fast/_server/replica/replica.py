@@ -181,7 +181,7 @@ class Replica:
             NoteKind.DIGEST_REQUEST: monitor.receive,
             NoteKind.DIGEST_REPLY: monitor.receive,
             NoteKind.STUCK: monitor.peers.receive,
-            NoteKind.PROGRAM: versions.receive_program,
+            NoteKind.PROGRAM: self.agreement.receive_program,
             NoteKind.OUTLINE: versions.announcer.receive_outline,
             NoteKind.CENSUS_QUESTION: census.receive_question,
             NoteKind.CENSUS_ANSWER: census.receive_answer,
@@ -492,6 +492,9 @@ class Replica:
     def describe(self, program: Program) -> Program:
         shift_ms, fill = self.cluster.clocks.shift_ms, self.memory.limit.fill
         return program._replace(shift_ms=shift_ms, memory=fill, started_ms=self.started_ms)
+
+    def can_save_now(self) -> bool:
+        return self.log.saving.is_free
 
     def save_copy(self, saved: Future, path: str) -> bool:
         return self.log.saving.save_copy(saved, path)

@@ -6,9 +6,9 @@ its commands mean. We call that the *agreement* (`_store.agreement`). It has two
 
 - A *level* for the built-in commands. Level N came with release 0.N. A command whose effect has
   changed compares `store.level` with its row in `_store.rules`. New clusters start at the
-  highest level. An existing cluster moves up when all members know the level and a feature needs
-  it, or on RAFT.UPGRADE. Until then, nodes can be downgraded. Levels below `LEVEL_MIN` are only
-  replayed: the nodes settle the log, apply it by the old rules, and rise before they take writes.
+  highest level. An existing cluster moves up when all members of all groups know the level
+  (`rise.py`). Until then, nodes can be downgraded. Levels below `LEVEL_MIN` are only replayed: the
+  nodes settle the log, apply it by the old rules, and rise before they take writes.
 - A version for each write handler of the user's program (`HandlerVersion`). Either the program
   *states* it with `@version(2)`, or *fingerprints*, which are checksums of the handler's source,
   identify it. The writes of machines need none: one node runs them, and the log holds the results.

@@ -60,6 +60,7 @@ class Program(NamedTuple):
     `unheard` are the members whose programs it does not know, and which should reply at once.
     `started_ms` is when it started, by its own clock, or 0 if unknown. It shows a restart.
     `processor` is its kind of processor, such as "x86_64". Releases up to 0.9 leave it empty.
+    `saved_level` is the level that it is ready to rise to, or 0; see `rise`.
     """
 
     level: int
@@ -70,6 +71,7 @@ class Program(NamedTuple):
     unheard: tuple[str, ...] = ()
     started_ms: int = 0
     processor: str = ""
+    saved_level: int = 0
 
 
 class _Class(Struct, array_like=True):
@@ -98,6 +100,7 @@ class _Body(Struct, array_like=True):
     named_sources: tuple[int, ...] = ()
     started_ms: int = 0
     processor: str = ""
+    saved_level: int = 0
 
 
 def encode(program: Program) -> bytes:
@@ -127,15 +130,10 @@ def encode(program: Program) -> bytes:
         [handler_version.named_source for handler_version in versions],
     ]
 
-    # A list of zeros means the same as an empty or missing one. We leave it out, because a note's
-    # size is limited. If further fields follow, an empty list keeps their positions.
-    if program.started_ms or program.processor:
-        optional = [values if any(values) else [] for values in optional]
-        optional += [program.started_ms, program.processor]
-    else:
-        while optional and not any(optional[-1]):
-            optional.pop()
-    return packb([*NoteKind.PROGRAM, *fields, *optional])
+    # A list of zeros means the same as an empty one, and a note's size is limited.
+    optional = [values if any(values) else [] for values in optional]
+    last = [program.started_ms, program.processor, program.saved_level]
+    return packb([*NoteKind.PROGRAM, *fields, *optional, *last])
 
 
 def decode(note: bytes) -> Program:
@@ -169,6 +167,7 @@ def decode(note: bytes) -> Program:
         body.unheard,
         body.started_ms,
         body.processor,
+        body.saved_level,
     )
 
 

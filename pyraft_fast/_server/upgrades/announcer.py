@@ -50,6 +50,7 @@ class Announcer:
         self.peers = PeerPrograms(loop.time)
         self.voters: frozenset[str] = frozenset()  # their ids, which may include ours
         self.is_current = False  # the node has caught up with the log
+        self.saved_level = 0  # as in `Program`
 
         machines: VersionedMachines | None = getattr(host, "machines", None)  # optional in a `Host`
         self.machines = MachineVersions() if machines is None else machines.versions
@@ -64,6 +65,11 @@ class Announcer:
 
     def set_current(self, is_current: bool) -> None:
         self.is_current = is_current
+
+    def set_saved_level(self, level: int) -> None:
+        if level != self.saved_level:
+            self.saved_level = level
+            self.announce()
 
     # This program
 
@@ -133,7 +139,9 @@ class Announcer:
         """Announce this node's program, clock and memory use."""
         if self.peers.members:
             program = self._owner.describe(self.mine)
-            program = program._replace(unheard=self.unheard(), processor=PROCESSOR)
+            program = program._replace(
+                unheard=self.unheard(), processor=PROCESSOR, saved_level=self.saved_level
+            )
             self._owner.send_note("", encode(program))
         self.rollout.share(self.mine.machines, self.is_current, again=True)
 

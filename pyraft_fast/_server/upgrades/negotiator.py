@@ -34,23 +34,9 @@ from pyraft_fast._store.databases import COUNT
 from pyraft_fast._store.rules import COMPUTED_WRITES, RANDOM_SEEDS
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Words
-from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
 
 AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
-
-
-def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
-    """The error for a command that needs a level which some nodes are not known to have."""
-    if older:
-        return TryAgain(
-            f"'{name}' was not executed: some nodes run an older release ({', '.join(older)}); it "
-            "can be used when all are upgraded"
-        )
-    return TryAgain(
-        f"'{name}' was not executed: some nodes have not reported their release yet "
-        f"({', '.join(silent)}); try again when all have started"
-    )
 
 
 def do_agree(node: Context, words: Words) -> bool:
@@ -77,8 +63,7 @@ class Negotiator:
     - Only an entry changes the agreement, and only if it names the agreement that it replaces.
     - The level never falls. It rises to `LEVEL_MIN` once a majority has reported that level, and no
       member a lower one. Waiting for all would let one dead node stop the writes.
-    - Above `LEVEL_MIN`, it rises only when needed, and every member must have reported that it
-      knows the new level.
+    - Above `LEVEL_MIN`, every member must have reported that it knows the new level.
     """
 
     def __init__(
@@ -102,15 +87,10 @@ class Negotiator:
         # The `index` of the agreement that our last proposal replaces, and the loop's time at which
         # we may repeat that proposal. -1 matches no agreement, and so allows a proposal at once.
         self._proposed = (-1, 0.0)
-        self._asked_level = LEVEL_MIN  # the highest level that this node has needed
 
     def lead(self, leads: bool, is_young: bool) -> None:
         """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
         self.leads, self._is_young = leads, is_young
-        # Our proposal of a level has not been applied yet. Repeat it without the usual delay, so
-        # that it gets into the log ahead of the writes that wait for it.
-        if self._asked_level > self.host.store.level:
-            self._proposed = (-1, 0.0)
 
     def follow_up(self) -> None:
         """Propose the migrations and the agreement that are due. Do not call it inside an entry."""
@@ -131,17 +111,12 @@ class Negotiator:
         agreement = self.host.store.agreement
         self._offer(agreement, agreement._replace(shift_ms=shift_ms))
 
-    def need(self, level: int, name: str) -> RaftException | None:
-        """Propose the level that a command needs, or return why that is not possible yet."""
+    def raise_level(self) -> None:
+        """As the leader, propose the newest level. `LevelRise` says when that is safe."""
         agreement = self.host.store.agreement
-        if level <= max(agreement.level, LEVEL_MIN):
-            return None
-        if unknown := self._announcer.peers.below(level):
-            older = [nid for nid in unknown if self._announcer.peers.program_of(nid).level]
-            return needs_upgrade(name, older, unknown)
-        self._asked_level = max(self._asked_level, level)
-        self._offer_next(agreement)
-        return None
+        may_propose = self.leads and not self._is_in_flight()
+        if may_propose and (changed := self._next_at(agreement, LEVEL)):
+            self._offer(agreement, changed)
 
     def agree_early(self, key: str) -> HandlerVersion | None:
         """If the next agreement would allow a command, propose it now and return that version."""
@@ -158,13 +133,15 @@ class Negotiator:
         self._announcer.share_outline()
 
         agreement = self.host.store.agreement
-        replaced_index, retry_at = self._proposed
-        is_in_flight = replaced_index == agreement.index and self.loop.time() < retry_at
-        if not is_in_flight and self._should_propose(agreement):
+        if not self._is_in_flight() and self._should_propose(agreement):
             self._offer_next(agreement)
 
+    def _is_in_flight(self) -> bool:
+        replaced_index, retry_at = self._proposed
+        return replaced_index == self.host.store.agreement.index and self.loop.time() < retry_at
+
     def _should_propose(self, agreement: Agreement) -> bool:
-        """Whether this node proposes agreements. The leader does, and in two cases a follower."""
+        """Whether this node proposes agreements. The leader does, and in one case a follower."""
         if agreement.level < LEVEL_MIN:
             # A leader with release 0.11 rises by itself only as far as COMPUTED_WRITES, so from
             # there a follower proposes too. We must have caught up, because the level also looks
@@ -172,13 +149,7 @@ class Negotiator:
             may_propose = self.leads or agreement.level >= COMPUTED_WRITES
             return may_propose and self._announcer.is_current
 
-        # A command that needs a higher level calls `need` only once, on the node that receives it.
-        # The leader does not know of that, so the follower repeats its own proposal. It must hear a
-        # majority (`+ 1` counts itself), since the proposal leaves out the nodes that it cannot
-        # hear.
-        active, _ = self._announcer.active_programs()
-        has_majority = 2 * len(active) > len(self._announcer.peers.members) + 1
-        return self.leads or (has_majority and self._asked_level > agreement.level)
+        return self.leads
 
     def _offer_next(self, agreement: Agreement) -> None:
         if (changed := self._next(agreement)) is not None:
@@ -193,12 +164,16 @@ class Negotiator:
         ):
             return None
 
-        # Go no higher than needed, so that nodes can return to their previous release.
-        level = max(agreement.level, LEVEL_MIN)
-        wanted_level = LEVEL if self._is_young else self._asked_level
-        higher = range(level + 1, wanted_level + 1)
-        level = max(filter(self.is_known, higher), default=level)
-        return next_agreement(agreement, level, *self._announcer.active_programs(), self.host.nid)
+        # A cluster that this release has founded has no way back to keep open.
+        is_new = self._is_young and not self._announcer.peers.has_seen_older
+        if is_new and not self._announcer.peers.below(LEVEL):
+            return self._next_at(agreement, LEVEL)
+        return self._next_at(agreement, LEVEL_MIN)
+
+    def _next_at(self, agreement: Agreement, level: int) -> Agreement | None:
+        programs, silent = self._announcer.active_programs()
+        level = max(level, agreement.level)
+        return next_agreement(agreement, level, programs, silent, self.host.nid)
 
     def why_too_old(self) -> str:
         """Why a cluster that is below `LEVEL_MIN` cannot rise to it yet, or ""."""
@@ -225,10 +200,6 @@ class Negotiator:
                 f"({', '.join(unknown)}) have not reported their release yet; start or remove them"
             )
         return ""
-
-    def is_known(self, level: int) -> bool:
-        """Whether all members, including absent ones, have reported at least this level."""
-        return not self._announcer.peers.below(level)
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         """Propose to replace `agreement` with `changed`."""

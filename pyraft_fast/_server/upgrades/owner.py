@@ -22,8 +22,11 @@ class VersionOwner(Protocol):
     def describe(self, program: Program) -> Program:
         """Add this node's clock, its memory use and the time of its start to an announcement."""
 
+    def can_save_now(self) -> bool:
+        """Whether `save_copy` would begin at once."""
+
     def save_copy(self, saved: Future, path: str) -> bool:
-        """Write a snapshot for a migration; see `MigrationHost.save`."""
+        """Write a snapshot before a migration or a rise; see `MigrationHost.save`."""
 
     def update_loading(self) -> None:
         """Decide again whether clients are held."""

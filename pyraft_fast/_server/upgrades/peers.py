@@ -12,7 +12,7 @@ from typing import Final
 
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.upgrades.agreement import Program
-from pyraft_fast._store.agreement import Lacking
+from pyraft_fast._store.agreement import LEVEL, Lacking
 
 SILENT_SECONDS: Final = 10.0  # without an announcement, before a member is left out of agreements
 JOINING_SECONDS: Final = 0.5  # in which a new member is expected to announce itself
@@ -27,6 +27,7 @@ class PeerPrograms:
         self._time = time
         self.members: dict[str, float] = {}  # by node id: when we learned of the member
         self._received: dict[str, tuple[Program, float]] = {}  # with the time of arrival
+        self.has_seen_older = False  # some member has announced an older release
 
     def set_members(self, nids: Iterable[str]) -> None:
         """Set the other members, and forget the announcements of those that have left."""
@@ -35,6 +36,7 @@ class PeerPrograms:
 
     def receive(self, nid: str, program: Program) -> None:
         self._received[nid] = program, self._time()
+        self.has_seen_older |= program.level < LEVEL
 
     def program_of(self, nid: str) -> Program:
         """Return a member's last announcement, however old, or UNREPORTED."""

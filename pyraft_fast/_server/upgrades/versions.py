@@ -22,11 +22,13 @@ from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.programs import Function
 from pyraft_fast._store.agreement import (
     LEVEL,
+    LEVEL_MIN,
+    UNFINISHED_UPGRADE,
     HandlerVersion,
     key_of,
 )
 from pyraft_fast._store.rules import COMPUTED_WRITES
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import RaftException, TryAgain
 
 NAMES_SHOWN: Final = 10
 
@@ -161,7 +163,9 @@ class Versions:
         agreement = self._host.store.agreement
         key = key_of(target, name)
         if key not in self.offers:  # a built-in command
-            return self.negotiator.need(level_of(name), name) or function
+            if level_of(name) <= max(agreement.level, LEVEL_MIN):
+                return function
+            return TryAgain(f"'{name}' was not executed: {UNFINISHED_UPGRADE}")
         if agreement.level < COMPUTED_WRITES:
             return function  # it waits behind the agreement that raises the level
         if self.machines.machine_of(key):

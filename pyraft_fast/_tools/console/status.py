@@ -163,6 +163,7 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     _add_resilience(status, own_infos)
+    status["upgrade"] = _upgrade_delays([me, *own], groups, own_infos)
     status["history"] = None if groups else longest_reach(infos[address] for address in own)
     given = {*map(str, named.members)}
     for one in status["members"]:
@@ -178,6 +179,21 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
         status["problems"].append(problem)
         status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _upgrade_delays(
+    own: list[str], groups: list[dict[str, Any]], infos: dict[str, Info]
+) -> list[str]:
+    """What the rise of the level waits for in each group. Older releases do not tell."""
+
+    def delay(addresses: list[str]) -> str:
+        told = (infos[address].get("raft_level_delay") for address in addresses)
+        return next(filter(None, told), "")
+
+    if not groups:
+        return [text] if (text := delay(own)) else []
+    delays = {group["group"]: delay(group["members"]) for group in groups}
+    return [f"in group {number}, {text}" for number, text in delays.items() if text]
 
 
 def _strangers(group: dict[str, Any], infos: dict[str, Info]) -> list[str]:
@@ -508,6 +524,7 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     scope = " in this group" if status["groups"] else ""
     yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
     yield from (f"  {printable(problem)}" for problem in status["problems"])
+    yield from (f"  {printable(delay)}" for delay in status.get("upgrade", ()))
     for work in ("migrations", "transfers"):
         if status.get(work):
             yield f"  in progress: {printable(status[work])}"

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from msgspec import ValidationError
 
+from pyraft_fast._store.agreement import UNFINISHED_UPGRADE
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs import (
@@ -67,8 +68,7 @@ class Merger:
         is_record = isinstance(codec, RecordCodec)
         if not self._is_deep and (path or not is_record):
             raise CommandError(
-                "a repair inside a dict, a list or an inner record needs level 13: upgrade all "
-                "nodes, and then send RAFT.UPGRADE"
+                f"a repair cannot reach into a dict, a list or a record yet: {UNFINISHED_UPGRADE}"
             )
 
         if isinstance(codec, RecordCodec) and codec.is_array:  # it may lack its last fields

@@ -93,7 +93,7 @@ OTHER_COMMANDS = (
     "blpop queue 1", "watch key", "publish channel text", "subscribe channel", "script load return",
     "eval return 0", "eval_ro return 0", "setnx before 2", "acl setuser ann", "wait 1 1000",
     "config set notify-keyspace-events KEA", "raft transfer", "raft node remove nobody",
-    "raft node add 4 10.0.0.4:5000", "raft shutdown all", "raft.upgrade", "raft.clock",
+    "raft node add 4 10.0.0.4:5000", "raft shutdown all", "raft.clock",
     "pubsub numsub channel", "sentinel failover mymaster", "checkpoint",
 )  # fmt: skip
 

@@ -73,7 +73,6 @@ def cluster(at_level_12, request):
 def upgrade(cluster):
     leader = cluster.leader()
     negotiator.LEVEL = HANDLER_OUTCOMES  # `at_level_12` restores it
-    cluster.client(leader).send("raft.upgrade")
     cluster.run_until(lambda: leader.host.store.level == HANDLER_OUTCOMES)
 
 

@@ -129,7 +129,6 @@ def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair(
         cluster.client(leader).call("slip")
         cluster.client(leader).call("slip", "now")
         monkeypatch.undo()  # handlers are compared only from level 13
-        cluster.client(leader).send("raft.upgrade")
         cluster.run_until(lambda: leader.host.store.level == negotiator.LEVEL)
         cluster.simulation.diverging.struck = cluster.now
         cluster.client(leader).send("own")

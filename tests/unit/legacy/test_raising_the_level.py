@@ -125,32 +125,3 @@ def test_a_follower_raises_the_level_for_a_leader_of_release_0_11(tmp_path: Path
         for nid in "23":
             announce(node, nid, LEVEL_MIN)
         eventually(lambda: node.store.level == LEVEL_MIN)
-
-
-def test_a_later_level_needs_every_member(tmp_path: Path) -> None:
-    with running(tmp_path, old_log(LEVEL_MIN)) as node, node.client() as client:
-        assert client.ask("GET key") == "old"
-        announce(node, "2", LEVEL)
-        assert "have not reported their release yet (3)" in client.ask("RAFT.UPGRADE")
-        announce(node, "3", LEVEL_MIN)
-        assert "run an older release (3)" in client.ask("RAFT.UPGRADE")
-        announce(node, "3", LEVEL)
-        assert client.ask("SET key new") == "OK"
-        assert node.store.level == LEVEL_MIN, "the way back stays open"
-        assert client.ask("RAFT.UPGRADE") == LEVEL
-
-
-def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    time_out_after(monkeypatch, 0.2)
-    log = old_log(LEVEL_MIN)
-    log.role = FOLLOWING
-    with running(tmp_path, log) as node, node.client() as client:
-        eventually(lambda: service(node).availability.is_current)
-        for nid in "23":
-            announce(node, nid, LEVEL)
-        node.in_loop(lambda: node.consensus().events.role(FOLLOWING._replace(serving=False)))
-        assert client.ask("RAFT.UPGRADE").startswith("-CLUSTERDOWN")
-        node.in_loop(lambda: node.consensus().events.role(FOLLOWING))
-        eventually(lambda: node.store.level == LEVEL)

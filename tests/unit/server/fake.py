@@ -29,7 +29,7 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.writes import propose
-from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN, Agreement
 from pyraft_fast._store.computed import SIGNATURE
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import InvariantError
@@ -44,6 +44,7 @@ class FakeLog:
     def __init__(self) -> None:
         self.records: list[bytes] = []
         self.level = LEVEL_MIN  # before the first entry; a real log begins at level 1
+        self.rises = False  # True: the level rises by itself, at a moment that tests cannot choose
         self.term = 1  # for new entries
         self.time_ms = 1_000_000
         self.starts = 0
@@ -116,6 +117,8 @@ class FakeConsensus:
         self.log = log
         self.loop = loop
         self.events = events
+        if not log.rises:
+            events.ready.__self__.agreement.rise.advance = lambda: None
         self.published: int | None = None
         self.named = 0  # index of a snapshot in the ring that serving has not loaded yet
         self.queue: deque[bytes] = deque()
@@ -473,6 +476,12 @@ def service(node: FakeNode) -> NodeService:
     found = node.engine.thread.service
     assert found is not None
     return found
+
+
+def raise_level(node: FakeNode) -> None:
+    """Bring a leader to the newest level, without the snapshot that would come first."""
+    negotiator = service(node).replica.agreement.versions.negotiator
+    eventually(lambda: node.in_loop(negotiator.raise_level) or node.store.level == LEVEL)
 
 
 def time_out_after(patch: pytest.MonkeyPatch, seconds: float) -> None:

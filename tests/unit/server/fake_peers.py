@@ -9,8 +9,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Member, Membership
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, DigestRequest, encode
 from pyraft_fast._server.upgrades import agreement
-from pyraft_fast._store.agreement import LEVEL
-from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
+from tests.unit.server.fake import FakeLog, FakeNode, raise_level, service
 
 MEMBERS = Membership(
     9, tuple(Member(n, f"127.0.0.1:{n}", int(n) + 76, "voter") for n in "123")
@@ -43,8 +42,7 @@ def started(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterat
     node.engine.start()
     try:
         if log is None:
-            with node.client() as client:
-                eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+            raise_level(node)
         yield node
     finally:
         node.engine.stop()

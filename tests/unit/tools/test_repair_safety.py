@@ -201,7 +201,7 @@ def test_only_a_repair_that_release_0_12_would_read_otherwise_needs_level_13(lev
         return str(json.loads(reply)["items"][0].get("problem", ""))
 
     assert problem(b'{"note": "x"}') == ""
-    assert ("RAFT.UPGRADE" in problem(b'{"part": {"city": "Bern"}}')) == (level == 12)
+    assert ("upgrade is not finished" in problem(b'{"part": {"city": "Bern"}}')) == (level == 12)
 
 
 NAIVE = datetime(2027, 1, 31, 9)

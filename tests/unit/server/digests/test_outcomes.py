@@ -28,7 +28,7 @@ from pyraft_fast._store.agreement import AGREE, LEVEL, Agreement
 from pyraft_fast._store.script_cache import sha_of
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast.machines._machines import Machines
-from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
+from tests.unit.server.fake import FakeLog, FakeNode, eventually, raise_level, service
 from tests.unit.server.fake_peers import of_three, receive
 
 pytestmark = pytest.mark.from_source
@@ -241,7 +241,7 @@ def test_a_single_node_stops_if_a_script_replays_differently(tmp_path: Path) -> 
     log = FakeLog()
     with started(tmp_path, log) as node, node.client() as client:
         fields = " ".join(f"{number} 0" for number in range(LARGE))
-        eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+        raise_level(node)
         assert client.ask(f"HSET h f 0 {fields}", SCRIPT) == [LARGE + 1, 0]
     OUTSIDE["fee"] = 20
     assert f"'script {sha_of(SCRIPT.split(chr(34))[1])}' has" in replay(tmp_path, log)[0]
@@ -265,7 +265,7 @@ def test_answers_and_steps_on_the_way_are_no_outcome(tmp_path: Path) -> None:
 
 def test_recursion_ends_at_the_same_depth_whatever_the_node_is_doing(tmp_path: Path) -> None:
     with started(tmp_path, FakeLog()) as node, node.client() as client:
-        eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+        raise_level(node)
         assert client.ask("recurse") is None
         alone = node.data["depth"]
         with node.client() as blocked:
@@ -287,7 +287,8 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
         if fails_first:
             patch.setattr(strings, "integer", broken)
         with started(tmp_path, log) as node, node.client() as client:
-            client.ask("RAFT.UPGRADE", "INCRBY number 5")
+            raise_level(node)
+            client.ask("INCRBY number 5")
             node.in_loop(lambda: service(node).replica.second_passed([]))
     if not fails_first:
         monkeypatch.setattr(strings, "integer", broken)
@@ -338,7 +339,7 @@ def test_entries_that_replace_lost_ones_raise_no_alarm(tmp_path: Path) -> None:
 
 def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
     with started(tmp_path, FakeLog()) as node, node.client() as client:
-        eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+        raise_level(node)
         for _ in range(4):
             for _ in range(20):
                 client.ask("total")

@@ -13,15 +13,17 @@ import pytest
 
 from pyraft_fast import RaftException, RaftNode, raft
 from pyraft_fast._server.time_limits import watchdog
+from pyraft_fast._store.agreement import LEVEL
 from tests import ROOT
 from tests.support.manual import blocks
 from tests.unit.ready.started import started
+from tests.unit.server.fake import eventually
 
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[RaftNode]:
-    with started(tmp_path) as node:
-        node.call("raft.upgrade")
+    with started(tmp_path, rises=True) as node:
+        eventually(lambda: node.store.level == LEVEL)
         yield node
 
 

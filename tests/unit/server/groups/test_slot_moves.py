@@ -223,7 +223,6 @@ def test_every_command_on_data_has_a_rule():
         "raft.state",
         "raft.timer",
         "raft.timers",
-        "raft.upgrade",
         "script",
     ]
     known = {

@@ -27,7 +27,7 @@ from pyraft_fast.errors import TryAgain
 from tests.support.samples import sample
 from tests.unit.commands.conftest import newer_client, redis_client
 from tests.unit.server.comparable_clients import Talker, talkers
-from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service
+from tests.unit.server.fake import FakeLog, FakeNode, eventually, raise_level, running, service
 
 __all__ = ["newer_client", "redis_client"]
 
@@ -75,7 +75,7 @@ def test_verdicts_are_those_of_redis(tmp_path: Path, request: Any, seed: int) ->
         talkers(port, 4) as theirs,
         talkers(node.engine.port, 4) as ours,
     ):
-        ours[0].ask("RAFT.UPGRADE")
+        raise_level(node)
         seen = {True: 0, False: 0}
         before: list[Any] = []
         for who, line in scene(rng, 800, 4):
