@@ -3,12 +3,14 @@
 import asyncio
 import contextlib
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
@@ -152,3 +154,28 @@ def test_a_key_is_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Pat
     ):
         exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
     assert node.call("get", "colour") == "red"
+
+
+def test_passwords_are_revoked_again_before_a_restored_node_serves(
+    node: RaftNode, tmp_path: Path
+) -> None:
+    users = "shop", "former-employee"
+    for user in users:
+        node.call("acl", "setuser", user, "on", ">leaked", "+@connection")
+    assert command("backup", node.addr, tmp_path / "b")[0] == 0
+    assert command("restore", tmp_path / "b", "-i", 1, "--dir", tmp_path / "new")[0] == 0
+    (session,) = [text for text in blocks("backup.md", "console") if "resetpass" in text]
+
+    with new_node(tmp_path / "new", drill=True) as drill, connect(drill.port) as operator:
+        for user in users:
+            with connect(drill.port, username=user, password="leaked") as thief:
+                assert thief.ping()
+        for line in re.findall(r"\$ redis-cli -p 5910 (.*)", session):
+            operator.execute_command(*shlex.split(line))
+
+    with new_node(tmp_path / "new") as restored:
+        for user in users:
+            with pytest.raises(redis.AuthenticationError):
+                connect(restored.port, username=user, password="leaked").ping()
+        with connect(restored.port, username="shop", password="NEW-PASSWORD") as shop:
+            assert shop.ping()
