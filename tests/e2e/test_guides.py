@@ -195,7 +195,7 @@ def test_the_blog_example_prints_what_its_readme_shows(
 
 def test_members_come_and_go_as_the_page_on_operations_says(reader: Reader) -> None:
     page = (DOCS / "operations.md").read_text()
-    start, add, observe = re.findall(r"(?s)```sh\n(.*?)```", page)
+    start, add, observe, _ = re.findall(r"(?s)```sh\n(.*?)```", page)
     status, remove = re.finditer(CONSOLE, page, re.DOTALL)
 
     def members(kind: str) -> set[str]:
