@@ -23,7 +23,7 @@ cdef class FullCheck:
     cdef readonly u64 digest
     cdef readonly Py_ssize_t values
     cdef readonly bint has_unstorable
-    cdef readonly bint has_enums
+    cdef bint has_enums
     cdef Py_ssize_t values_max
 
     def __init__(self, Keyspace data not None, key, Py_ssize_t values_max, /):

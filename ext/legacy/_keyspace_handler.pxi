@@ -108,7 +108,6 @@ cdef class WriteHandler:
         try:
             # These hold the keys whose containers were assigned, fetched, or marked for a survey.
             if stored.placed or stored.fetched or stored.unsurveyed:
-                stored.handler = self.name
                 # An undo verifies its result against the digests from the time of the fetch. For
                 # keys that were written afterwards, those are in `first_digests`.
                 stored.touched_keys = touched

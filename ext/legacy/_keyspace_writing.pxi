@@ -22,9 +22,6 @@
 # it descends into all of them. Up to `saved_entries_max` (64), it still tests the type of each, and
 # the backup has them all. Beyond that, it sees only the `chosen` ones.
 
-cdef enum:
-    UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
-
 
 cdef object _created = object()  # in `placed`: the container is new, and so is its key
 
@@ -34,7 +31,7 @@ cdef class StoredContainers(ValueCheck):
     """Checks the containers that one run of a write handler has stored or fetched.
 
     The keyspace calls `put`, `fetch` and `take` while the handler runs, and `WriteHandler` calls
-    `end` afterwards. `faulty` and `unchecked` last from one run to the next.
+    `end` afterwards. `faulty` lasts from one run to the next.
     """
 
     cdef dict placed  # assigned key -> whether its container is new, and must be visited whole
@@ -42,7 +39,6 @@ cdef class StoredContainers(ValueCheck):
     cdef dict lengths  # key -> the old length of that container
     cdef dict expiring_fields  # key -> some old entries of a fetched hash whose fields expire
     cdef object taken  # the last container that was popped
-    cdef object handler  # the handler's name
     cdef dict with_enums  # key with members of enums -> whether all of its value was visited
     cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
     cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
@@ -57,13 +53,10 @@ cdef class StoredContainers(ValueCheck):
     cdef public bint keeps_values  # KEPT_VALUES: unstorable values are never just deleted
     cdef public bint tracks_holds  # HELD_CONTAINERS: checks follow values that commands move
 
-    cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
-
     def __cinit__(self):
         self.placed, self.fetched, self.lengths = {}, {}, {}
         self.with_enums = {}
         self.unsurveyed = {}
-        self.unchecked = {}
         self.faulty = set()
 
     cdef object put(self, Keyspace data, object key, object value):
@@ -314,7 +307,7 @@ cdef class StoredContainers(ValueCheck):
         return [<size_t> <void*> result, *map(id, self.words)]
 
     cdef str survey_record(self, Keyspace data, object key, object result):
-        """Survey a container, or queue a full check if it is too large.
+        """Survey a container, unless it is so large that it is left to a full check.
 
         Returns the write's error message, or "" if there is none.
         """
@@ -330,7 +323,6 @@ cdef class StoredContainers(ValueCheck):
         # be a cycle, which `separate` must not meet.
         cdef bint is_left_unstorable = found.has_unstorable and (self.keeps_values or not reason)
         if found.values_left < 0 or is_left_unstorable:
-            self.check_later(key)
             return reason
 
         if found.has_shared:
@@ -355,13 +347,8 @@ cdef class StoredContainers(ValueCheck):
         if self.tracks_holds and target is self and (old in self.fetched or old in self.placed):
             self.placed[new] = bool(self.placed.get(old))
 
-        handlers = self.unchecked.pop(old, None)
-        if old in self.fetched or old in self.placed or old in self.unsurveyed:
-            handlers = {self.checker.handler, *(handlers or ())}
-            if target is self:
-                self.check_at_end(new)
-        if handlers is not None and len(target.unchecked) < UNCHECKED_MAX and is_top_key(new):
-            target.unchecked[new] = handlers
+        if target is self and (old in self.fetched or old in self.placed or old in self.unsurveyed):
+            self.check_at_end(new)
 
     def follow_element(self, source, target, /):
         """A command has moved an element to another list, which now needs the source's checks."""
@@ -370,8 +357,6 @@ cdef class StoredContainers(ValueCheck):
         if source in self.fetched or source in self.placed:
             # The target counts as fetched, without a backup.
             self.fetched.setdefault(target, None)
-        if source in self.unchecked and len(self.unchecked) < UNCHECKED_MAX and is_top_key(target):
-            self.unchecked.setdefault(target, set()).update(self.unchecked[source])
 
     def has_created(self, key, /):
         """Whether the handler has put a new container at a key that did not exist."""
@@ -412,10 +397,9 @@ cdef class StoredContainers(ValueCheck):
 
     cdef void exchange(self, StoredContainers other) noexcept:
         self.faulty, other.faulty = other.faulty, self.faulty
-        self.unchecked, other.unchecked = other.unchecked, self.unchecked
 
     cdef int classify(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
-        """Check the value at `key`, and schedule further checks if that has not seen all of it.
+        """Check the value at `key`, and schedule a survey if that has not seen all of it.
 
         Returns UNSTORABLE if it is, CONTAINER if a part is shared and must be copied, and SCALAR if
         there is nothing to do.
@@ -434,7 +418,6 @@ cdef class StoredContainers(ValueCheck):
         self.is_shared = is_placed and refs_of(found) > 1
         self.is_partial = self.has_enums = False
         if not self.can_store(<object> found, 0, is_new):
-            self.check_later(key)
             return UNSTORABLE
 
         if self.is_partial and not is_new:
@@ -442,15 +425,6 @@ cdef class StoredContainers(ValueCheck):
         if self.has_enums:
             self.with_enums[key] = is_new
         return CONTAINER if self.is_shared else SCALAR
-
-    cdef int check_later(self, object key) except -1:
-        """Queue a key for a full check, and note this handler as one that may have changed it."""
-        cdef PyObject* handlers = PyDict_GetItemWithError(self.unchecked, key)
-        if handlers != NULL:
-            (<set> handlers).add(self.handler)
-        elif PyDict_Size(self.unchecked) < UNCHECKED_MAX and is_top_key(key):
-            self.unchecked[key] = {self.handler}
-        return 0
 
     cdef int store_enums(self, Keyspace data) except -1:
         """Replace the members of enums that `end` has found by their values.

@@ -41,11 +41,8 @@ class NumberedWrite:
         self.keeps_types = self.session.startswith(_KEEPS_TYPES)
 
     def fields(self) -> list[str | int]:
-        """The constructor's arguments, for a change set. Release 0.7 reads only three."""
-        fields: list[str | int] = [self.session, self.number, self.until_ms]
-        if self.command_hash:
-            fields.append(self.command_hash)
-        return fields
+        """The constructor's arguments, for a change set."""
+        return [self.session, self.number, self.until_ms, self.command_hash]
 
     def __str__(self) -> str:
         return f"write {self.number} of session {self.session.removeprefix(_KEEPS_TYPES)}"

@@ -44,7 +44,7 @@ class MachineOffer(NamedTuple):
 
     code: int  # stands for its schema and migration
     is_usable: bool  # it fits the stored state
-    interface: int = 0  # stands for its commands' schemas; release 0.11 sends none
+    interface: int  # stands for its commands' schemas
 
 
 type NodeOffers = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version

@@ -84,7 +84,6 @@ from pyraft_fast._native._wire import Frame
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftConfig, Role
-from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import (
@@ -253,7 +252,6 @@ class ConsensusNode:
         )
         search = self._search_list if settings.others else self._search_alone
         verdict = await search(lost, is_restored)
-        ending = names.WAL if verdict.has_wal else names.LOG
 
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
@@ -261,7 +259,7 @@ class ConsensusNode:
             data = ", with the data of its backup" if settings.backup else ""
             self.log(logging.INFO, f"founding cluster {cluster:016x} {size}{data}")
             create = partial(recovery.found_cluster, settings, system, found, cluster, incarnation)
-            await loop.run_in_executor(None, create, count, ending)
+            await loop.run_in_executor(None, create, count)
             return
 
         self.log(logging.INFO, f"joined cluster {verdict.cluster:016x}")
@@ -274,7 +272,7 @@ class ConsensusNode:
                 "with -e",
             )
         await loop.run_in_executor(
-            None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation, ending
+            None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
         )
 
     async def _search_list(self, lost: str, is_restored: bool) -> Join | Bootstrap:
@@ -302,7 +300,7 @@ class ConsensusNode:
             raise StartError(
                 "a node without a vote cannot found a cluster: name a member of one with -e"
             )
-        return Bootstrap(1, has_wal=True)
+        return Bootstrap(1)
 
     async def _find_refusal(self, lost: str) -> StartError | None:
         if lost:
@@ -669,7 +667,6 @@ class ConsensusNode:
             self._founders,
             leader,
             self._founding_backup,
-            has_wal=self._recovered.wal.ending == names.WAL,
         )
 
     def log(self, level: int, text: str) -> None:

@@ -134,7 +134,7 @@ class HasWaiters(ToConsensus):
 
 
 class RenameLog(ToConsensus):
-    """The cluster's level rules out release 0.11, so the segments can get their new ending."""
+    """The cluster has reached level 12, so the segments can get their new ending."""
 
 
 class ChangeRequest(ToConsensus):

@@ -15,4 +15,3 @@ ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap
 REPAIRS: Final = 5  # an entry declares whose data count, and suspends the command that differed
 
 UNRECORDED: Final = -1  # among a machine's former schemas in the catalog: that of level 2
-UNASKED: Final = -2  # likewise, if the cluster has gone on to LEVEL_MIN without RAFT.UPGRADE

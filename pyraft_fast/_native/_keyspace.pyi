@@ -299,7 +299,6 @@ class ValueCheck:
 @final
 class StoredContainers(ValueCheck):
     faulty: Final[set[Any]]
-    unchecked: Final[dict[Any, set[str | None]]]
 
     keeps_values: bool
     tracks_holds: bool
@@ -322,7 +321,6 @@ class FullCheck:
     digest: Final[int]
     values: Final[int]
     has_unstorable: Final[bool]
-    has_enums: Final[bool]
 
     def __init__(self, data: Keyspace, key: Any, values_max: int, /) -> None: ...
 

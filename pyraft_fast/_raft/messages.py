@@ -33,9 +33,6 @@ from the connection, never from the message's bytes. Fields not listed here are 
 
 A message has ten numbers on the wire, so the fields of loans are second names: `borrower_id` is
 `log_term`, `asked_ms` is `commit`, `length_ms` is `hint`, and `horizon_ms` is `context`.
-
-Releases before 0.4.0 reject the last three kinds. They never get one, since they ignore a request
-for a loan and make none.
 """
 
 from collections.abc import Sequence

@@ -38,8 +38,7 @@ LINES_MAX: Final = 8
 RECIPE: Final = "openssl rand -hex 32"
 CALLING: Final = "calling"
 CALLED: Final = "called"
-# A nonce begins like this if its node can bind a code to TLS, which release 0.11 cannot. Codes
-# cover the nonces, so nobody in between can remove the mark.
+# Release 0.12 binds a code to TLS only if both nonces begin like this.
 CAN_BIND: Final = b"can bind"
 ADD_SECRET: Final = (
     f"make a secret with `{RECIPE} > secret`, and start all nodes with --cluster-secret-file "
@@ -118,7 +117,7 @@ def new_nonce() -> bytes:
 
 def bound_to(tls: ssl.SSLObject | None, nonces: Sequence[bytes]) -> list[bytes]:
     """Return both nonces, followed by what identifies the TLS connection if there is one."""
-    if tls is None or not all(nonce.startswith(CAN_BIND) for nonce in nonces):
+    if tls is None:
         return [*nonces]
     # This is the Finished message, which depends on the whole handshake and its keys.
     binding = tls.get_channel_binding("tls-unique")

@@ -51,7 +51,7 @@ from pyraft_fast._base.limits import NID_BYTES_MAX
 from pyraft_fast.errors import StorageError
 
 WAL = ".wal"
-LOG = ".log"  # the only ending that release 0.11 knows; see `_consensus.log.renaming`
+LOG = ".log"  # the ending below level 12; see `_consensus.log.renaming`
 SEGMENT_ENDINGS = (WAL, LOG)
 SNAPSHOT = ".dat"
 TEMPORARY = ".tmp"
@@ -256,7 +256,7 @@ def nids(names: list[str]) -> list[str]:
 
 
 def restored_nids(names: list[str]) -> list[str]:
-    """The ids of the nodes that have a backup to start from among `names`, or a `barrier`."""
+    """The ids of the nodes that have a backup to start from among `names`, or its stub."""
     return [unquoted(match[1]) for name in names if (match := _LOAD.fullmatch(name))]
 
 

@@ -27,7 +27,7 @@ from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 13  # the highest level that this release supports
-LEVEL_MIN: Final = 11  # lower levels are replayed, but take no new writes
+LEVEL_MIN: Final = 12  # lower levels are replayed, but take no new writes
 
 UNFINISHED_UPGRADE: Final = "the cluster's upgrade is not finished; see `pyraft-fast status`"
 
@@ -69,8 +69,7 @@ class HandlerVersion(NamedTuple):
         named_source   from level 10 on; also notices if two definitions swap their bodies
         full_source    after release 0.11; also follows lazy imports and class patterns
 
-    Release 0.11 cannot read a further field. But it passes `code` on as it is, and does not compare
-    it if there is a `named_source`. So `full_source` travels in the upper half of `code`.
+    `full_source` has no field of its own in the log, and travels in the upper half of `code`.
 
     `layout` is recorded from level 8 on, and plays no part in comparisons.
     """
@@ -184,16 +183,10 @@ def read_value(value: list[Any]) -> HandlerVersion | Lacking:
 
 
 def plain_value(meaning: HandlerVersion | Lacking) -> list[int | str]:
-    """The inverse of `read_value`. It omits unset fields, which older releases could not read."""
+    """The inverse of `read_value`."""
     if not isinstance(meaning, HandlerVersion):
         return [*meaning]
-    if meaning.named_source:
-        return [*meaning[:4], *meaning.layout, meaning.source, meaning.named_source]
-    if meaning.source:
-        return [*meaning[:4], *meaning.layout, meaning.source]
-    if meaning.reach or meaning.layout:
-        return [*meaning[:4], *meaning.layout]
-    return [*meaning[:3]]
+    return [*meaning[:4], *meaning.layout, meaning.source, meaning.named_source]
 
 
 def unpinned(name: str) -> str:

@@ -43,9 +43,6 @@ def load_alias(store: Database, frozen: Any) -> None:
     except (LookupError, TypeError, ValueError) as error:
         raise StorageError(f"an alias in a snapshot is malformed: {error!r}") from error
 
-    # If all nodes have restarted, no other remembers that a full check is due.
-    store.tracker.stored.unchecked.setdefault(key, set())
-
 
 def _with_part(container: Any, steps: list[Any], part: object) -> object:
     """Return `container` with `part` at the end of the steps. Only tuples are built anew."""

@@ -91,7 +91,7 @@ class ResultHeader:
     def encode(self) -> bytes:
         """Encode the header as the first command of an entry's payload."""
         out = new_writer(packb, False)
-        # Older levels do not have the last two words, so those are left out if they are empty.
+        # The last two words are left out if they are empty.
         word_count = 13 if self.moments else 12 if self.moment_us else 11
         out.begin_array(word_count)
         out.put_encoded(SIGNATURE)

@@ -109,7 +109,7 @@ class Databases[StoreT: OwnedDatabase]:
         self._attached: dict[object, Any] = {}  # by class; see `attached`
         self.repairs = Repairs(self)
         self.warnings = HandlerWarnings()
-        self.full_checks = FullChecks(main.outcome, self.warnings)
+        self.full_checks = FullChecks(main.outcome)
         # Maps the name of a machine's command to the table in which its first argument is likely to
         # be a key. The server prefetches those keys into the CPU's cache before it runs a batch.
         self.first_keys: dict[str, Any] = {}

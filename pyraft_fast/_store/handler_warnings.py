@@ -45,4 +45,4 @@ class HandlerWarnings:
 
     def tolerate(self, handler: str | None, mistake: str, detail: object) -> None:
         """Log one of the `mistakes`, at a level that lets it pass."""
-        self.warn(handler, "will fail once the cluster is at level 12: " + mistake, detail)
+        self.warn(handler, "will fail in a new write: " + mistake, detail)

@@ -80,8 +80,8 @@ class Declaration(NamedTuple):
     sides: Sequence[Side] = ()
 
     def words(self) -> list[Any]:
-        """The entry. Older releases can read one that has no suspects and no sides."""
-        return [REPAIR, *(self if self.sides else self[:-2])]
+        """The entry."""
+        return [REPAIR, *self]
 
 
 class RepairedDatabases(NamedDatabases, Protocol):

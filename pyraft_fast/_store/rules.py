@@ -195,7 +195,6 @@ CATALOG_HISTORY: Final = 12  # the catalog has the migrations that have run, and
 # A machine knows the parts of frozendicts, type variables and a TypedDict's extra items, and stores
 # a dict as a table however it is spelled. A write fails if a value would lose something.
 EXACT_TYPES: Final = 12
-CALL_MOMENTS: Final = 12  # an entry has each call's moment, and a transaction's rise in its order
 STRING_PASSES: Final = 12  # a script earns steps for each further place that it reaches in a string
 ITEM_REPAIRS: Final = 12  # each machine has a write with which an operator changes its items
 INNER_BOOLEANS: Final = 12  # in RESP3, True inside a list or dict is a boolean, and not OK

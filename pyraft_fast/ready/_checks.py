@@ -24,5 +24,5 @@ def is_upgraded(machine: Machine) -> bool:
 
 def check_upgraded(machine: Machine, feature: str) -> None:
     """Raise CommandError, which names `feature`, unless the cluster `is_upgraded`."""
-    if not is_upgraded(machine):
+    if not is_upgraded(machine):  # only in a replay, where a handler may have stored this text
         raise CommandError(f"{feature} needs release 0.7 on all nodes, and then RAFT.UPGRADE")

@@ -4,23 +4,24 @@
 """
 
 import os
+import re
 import subprocess
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 import redis
 
 from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast.client import Client
-from tests.e2e.cluster import PATIENT, ROOT, Cluster, Node, eventually
+from tests.e2e.cluster import PATIENT, ROOT, WAIT_SECONDS, Cluster, Node, eventually
+from tests.e2e.command_line import command
 from tests.e2e.commands import ask, refusal
+from tests.e2e.groups.nodes import free_ports
 from tests.e2e.released import CURRENT, Release, released
 from tests.e2e.writer import Writer
-from tests.stored.folders import connected
-from tests.stored.write import tell
+from tests.stored.folders import GROUP, connected, kill, start
 from tests.unit.machines.journal import Journal
 
 pytestmark = pytest.mark.timeout(600)  # a release may have to be built first
@@ -101,18 +102,20 @@ def test_nodes_of_both_releases_store_the_same(tmp_path: Path, level: int) -> No
             assert client[Journal].note("typed") == client[Journal].count("typed")
 
     try:
-        first, *_ = found(made, released(level))
+        first, second, third = found(made, released(level))
         restart(old, *made.nodes)
         made.wait_ready()
         assert first.info()["raft_level"] == str(level)
+        said = command("--check", "-i", first.nid, "-a", first.addr, "--dir", first.folder)[1]
+        assert ("send RAFT.UPGRADE" in said) == (level < LEVEL_MIN)
         writer = Writer(made.nodes, "journal.note raw", "incr sum", "hset hash:# a b", SCRIPT)
         callers = [start_caller(made, "old", old), start_caller(made, "new", CURRENT)]
         try:
             for release in (CURRENT, old, CURRENT):
-                for node in made.nodes:
+                for node in (first, second):
                     swap(node, release)
                     assert node.info()["raft_level"] == str(LEVEL_MIN)
-                    assert not [*node.folder.glob("*.wal")]
+            swap(third, CURRENT)
             assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
             eventually(lambda: not [*tmp_path.glob("n?/*.log*")])
             swap(first, CURRENT)
@@ -159,12 +162,12 @@ def test_a_cluster_with_handlers_is_upgraded_from_level_12(tmp_path: Path) -> No
             # A killed node replays the entries whose outcomes the other release has recorded.
             steps = (first, CURRENT), (first, old), (first, CURRENT), (second, CURRENT)
             for node, release in (*steps, (third, CURRENT)):
+                assert first.info()["raft_level"] == "12"
                 node.kill()
                 node.python, node.env = release
                 node.start()
                 made.wait_ready()
                 write_with_each_leader()
-            assert first.info()["raft_level"] == "12"
             assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
             second.kill()
             second.start()
@@ -188,67 +191,6 @@ def test_a_cluster_with_handlers_is_upgraded_from_level_12(tmp_path: Path) -> No
         made.cleanup()
 
 
-def test_types_that_the_last_release_stores_differently_are_upgraded(tmp_path: Path) -> None:
-    """An aliased dict stays one value while both releases take writes, and then becomes a table."""
-    made = Cluster(tmp_path, 3, [str(ROOT / "tests/stored/programs/aliases.py")])
-    old, names = released(LEVEL_MIN), []
-
-    def add_on_each_node() -> None:
-        for node in made.nodes:
-            with connected(node) as connection:
-                for words in (["venue.add"], ["everywhere", "add"]):
-                    names.append(f"guest{len(names)}")
-                    assert connection.ask(*words, names[-1], "abcd") == len(names)
-
-    def answers(*words: str) -> list[Any]:
-        return [tell(node, [words])[0][1] for node in made.nodes]
-
-    try:
-        for node in made.nodes:
-            node.python, node.env = old
-        made.start("--digests", "all", *PATIENT)
-        add_on_each_node()
-        steps = [(node, CURRENT) for node in made.nodes]
-        for node, release in (*steps, (made.nodes[0], old), steps[0]):
-            restart(release, node)
-            made.wait_ready()
-            add_on_each_node()
-            for words in (["venue.rest"], ["venue.show", names[-2]], ["venue.show", names[-1]]):
-                assert len({*map(str, answers(*words))}) == 1
-
-        assert eventually(lambda: ask(made.nodes[0], "RAFT.UPGRADE")) == LEVEL
-        add_on_each_node()
-        with connected(made.nodes[1]) as connection:
-            connection.ask("venue.fill", 0)
-            eventually(lambda: connection.ask("venue.fill", 600) == len(names) + 1200)
-        for name in names:
-            assert {shown[0] for shown in answers("venue.show", name)} == {f"Seat(holder={name!r})"}
-        for node in made.nodes:
-            assert node.info()["raft_digests_differing"] == ""
-            assert "[ERROR]" not in node.text()
-    finally:
-        made.cleanup()
-
-
-def test_the_last_release_does_not_start_among_files_that_it_cannot_see(
-    nodes: Callable[..., Node],
-) -> None:
-    node, member = nodes("1").start(), nodes("2").start()
-    eventually(lambda: ask(node, "SET", "key", "1") and member.is_ready())
-    node.kill()
-    before = sorted(node.folder.iterdir())
-    python, variables = released(LEVEL_MIN)
-    for flags in (["-i", "1"], ["-i", "1", "-e", member.addr], ["-i", "HOSTNAME"], []):
-        words = [python, "-m", "pyraft_fast", "-a", node.addr, "--dir", node.folder, *flags]
-        ended = subprocess.run(
-            words, env=os.environ | variables, cwd=node.folder, capture_output=True, timeout=60
-        )
-        assert ended.returncode and b"written by a newer version" in ended.stderr
-        assert set(node.folder.iterdir()) <= set(before)
-    node.start()
-    assert eventually(lambda: ask(node, "GET", "key")) == "1"
-
-
 def test_a_node_that_joins_the_last_release_can_go_back_to_it(nodes: Callable[..., Node]) -> None:
     first, second = nodes("1"), nodes("2")
     first.python, first.env = released(LEVEL_MIN)
@@ -258,6 +200,50 @@ def test_a_node_that_joins_the_last_release_can_go_back_to_it(nodes: Callable[..
     assert eventually(lambda: ask(second, "GET", "key")) == "1"
     restart(released(LEVEL_MIN), second)
     assert eventually(lambda: ask(second, "GET", "key")) == "1"
+
+
+def test_the_check_asks_for_an_upgrade_of_each_group_that_is_behind(tmp_path: Path) -> None:
+    node = Node("1", tmp_path / "n1", free_ports(4))
+    flags = "--groups", "2"
+
+    def behind() -> list[str]:
+        status, said = command("--check", "-i", "1", "-a", node.addr, "--dir", node.folder, *flags)
+        assert status == 0, said
+        return re.findall(r"the log in \S*/(\S+) is below level 12.* send RAFT.UPGRADE", said)
+
+    try:
+        for node.python, node.env in (released(LEVEL_MIN - 1), released(LEVEL_MIN)):
+            kill(node)
+            start([node], [node], *flags)
+        assert behind() == ["n1", "group-1"]
+        with connected(node) as connection:
+            for group, left in enumerate([["group-1"], []]):
+                connection.ask(GROUP, str(group))
+                eventually(lambda: connection.ask("RAFT.UPGRADE") == LEVEL_MIN)
+                eventually(lambda left=left: behind() == left)
+    finally:
+        kill(node)
+
+
+def test_the_stubs_of_the_last_release_are_no_backup(nodes: Callable[..., Node]) -> None:
+    node = nodes("1")
+    node.python, node.env = released(LEVEL_MIN)
+    node.start()
+    eventually(lambda: ask(node, "SET", "key", "1"))
+    stubs = [node.folder / "raft_1.load", node.folder / "raft_1.restore"]
+    eventually(lambda: all(map(Path.exists, stubs)))
+    node.kill()
+
+    node.python, node.env = CURRENT
+    (log,) = node.folder.glob("*.wal")
+    lost = log.rename(node.folder.parent / "lost")
+    assert node.start().process.wait(WAIT_SECONDS) != 0
+    assert "is missing" in node.text()
+
+    lost.rename(log)
+    node.start()
+    assert eventually(lambda: ask(node, "GET", "key")) == "1"
+    assert not any(map(Path.exists, stubs))
 
 
 def test_an_older_release_holds_up_the_rise_and_does_not_serve_after_it(tmp_path: Path) -> None:
@@ -273,7 +259,7 @@ def test_an_older_release_holds_up_the_rise_and_does_not_serve_after_it(tmp_path
         assert first.info()["raft_level"] == str(LEVEL_MIN)
 
         third.start()
-        eventually(lambda: "needs release 0.11" in third.text(), what=third.text)
+        eventually(lambda: "needs release 0.12" in third.text(), what=third.text)
         # It stops, unless it has heard from the newer nodes first. Then it answers LOADING.
         with pytest.raises((redis.ConnectionError, redis.exceptions.TryAgainError)):
             ask(third, "GET", "key")

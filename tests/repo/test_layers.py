@@ -44,7 +44,6 @@ LAYERS: dict[str, set[str]] = {
     "_server": SERVER | {"_calling", "_server.groups", "common", "worker"},
     "_server.groups": SERVER - {"_ipc"} | {"_calling"},  # the server gives it a replica
     "_server.shared_node": SERVER | {"_calling", "_server", "machines"},
-    "_server.relay": {"_server.shared_node"},  # a path that the workers of 0.11 know
     "_server.tasks": {"_calling", "_ipc", "machines"},
     "_server.web": {"_config", "_ipc", "_security"},  # asks its node for the status
     "_server.zookeeper": {"__init__", "_commands", "_config", "client", "machines"},
@@ -249,7 +248,7 @@ def test_the_core_imports_only_the_entry_point_of_an_optional_part(part: str) ->
     imported = {
         target
         for path in PYTHON
-        if not name_of(path).startswith((part, "_legacy", "_server.relay", "_tools", "cli"))
+        if not name_of(path).startswith((part, "_legacy", "_tools", "cli"))
         for target, _ in arrows(path)
         if target.startswith(part)
     }

@@ -34,7 +34,6 @@ ERRORS: Final = (
     "TOOLATE",
     "DUPLICATE",
     "ERR shelf.boxes",  # a repair is refused
-    "ERR a repair needs level 12",
     "ERR this needs release 0.13",  # `Config.forget_removed`
     "ERR office.claim cannot index",
     "WRONGPASS",

@@ -192,8 +192,7 @@ def _choose_volume(found: Configuration, default: str) -> str:
     if _has_node_files(default):
         if _has_node_files(named):
             raise found.lines["folder"].error(
-                f"both {named} and {default} have a node's files; choose one with --dir. "
-                f"Images up to release 0.9 always used {default}"
+                f"both {named} and {default} have a node's files; choose one with --dir"
             )
         if _volume_of(named) not in (None, _volume_of(default)):
             raise found.lines["folder"].error(

@@ -29,6 +29,6 @@ its sake, so it may lag. A restarted node can apply that much of its log without
     opening      erases a torn end and numbers the start, before anything else is written
     recovery     a start: fits the log to the newest snapshot, or creates a log
     file_watch   notices files that were removed while the node runs
-    renaming     turns the `*.log` files of release 0.11 into `*.wal`
+    renaming     turns the `*.log` files of old levels into `*.wal`
     rescue       `pyraft-fast recover`, for a cluster that has lost its majority for good
 """

@@ -158,7 +158,7 @@ def open_log(
     # If an older copy of the log was put back, the entries after its end will now be different
     # ones. A restore must not mix them with what the history has under the same indexes.
     delete_history(disk, settings.folder, settings.nid, beyond=wal.last)
-    _forget_backup(settings, disk, wal.ending)
+    _forget_backup(settings, disk)
 
     return RecoveredState(
         wal,
@@ -183,12 +183,8 @@ def _prune(settings: Settings, disk: Disk, history: HistoryFiles | None) -> list
     return []
 
 
-def _forget_backup(settings: Settings, disk: Disk, ending: str) -> None:
+def _forget_backup(settings: Settings, disk: Disk) -> None:
     """Delete the backup, which has been loaded or was superseded by the cluster's data."""
-    if ending == names.WAL:
-        with contextlib.suppress(StorageError):  # `renaming` tries again
-            barrier.put_up(disk, settings.folder, settings.nid)
-            return
     for file in (NodeFile.RESTORE, NodeFile.LOAD):
         with contextlib.suppress(OSError):
             disk.unlink(file.path(settings.folder, settings.nid))
@@ -263,7 +259,6 @@ def found_cluster(
     cluster: int,
     incarnation: int,
     bootstrap: int,
-    ending: str = names.WAL,
 ) -> None:
     """Create the log of a new cluster whose only voter is this node. Raises StorageError.
 
@@ -281,7 +276,7 @@ def found_cluster(
         time_ms = found.snapshot.time_ms
         _adopt_snapshot(settings, system, found.snapshot, membership, index, term)
 
-    wal = _create_log(settings, disk, cluster, incarnation, ending)
+    wal = _create_log(settings, disk, cluster, incarnation)
     hard = HardState(term + 1, settings.nid, index)
     if index:
         wal.reset(index, term, hard)
@@ -314,21 +309,19 @@ def _adopt_snapshot(
     snapshots.write_snapshot(path, own, items, system.disk)
 
 
-def join_cluster(
-    settings: Settings, disk: Disk, cluster: int, incarnation: int, ending: str
-) -> None:
+def join_cluster(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> None:
     """Create the empty log of a node that has joined a cluster. Raises StorageError.
 
     It starts in term 1 rather than 0, to distinguish it from a log whose creation was interrupted.
     """
     _set_aside(settings, disk)
-    wal = _create_log(settings, disk, cluster, incarnation, ending)
+    wal = _create_log(settings, disk, cluster, incarnation)
     wal.append(HardState(1, "", 0), [])
     wal.sync()
     wal.close()
 
 
-def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int, ending: str) -> Wal:
+def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> Wal:
     return open_wal(
         settings.folder,
         settings.nid,
@@ -336,5 +329,4 @@ def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int, 
         incarnation=incarnation,
         disk=disk,
         segment_bytes=settings.segment_bytes,
-        ending=ending,
     )[0]

@@ -1,11 +1,11 @@
 """Renames a node's `*.log` files to `*.wal`, which no cleanup job takes for log output.
 
-Release 0.11 knows only the old names, so they stay until the serving process reports that the
-cluster has reached level 12. Then the node renames them while it runs:
+Logs below level 12 have the old names. Those stay until the serving process reports that the level
+has risen, since the release that wrote them can still take over until then. The node renames them
+while it runs:
 
-1. It puts up the `barrier`, so that an older release cannot take the folder for an empty one.
-2. It renames the segments, oldest first, and syncs the folder after each.
-3. It renames the segments in its history, and those that `recover` has set aside.
+1. It renames the segments, oldest first, and syncs the folder after each.
+2. It renames the segments in its history, and those that `recover` has set aside.
 
 Everything that reads a log takes both endings in any mixture, so a crash may come between any two
 steps. If one segment has its new name, the next start goes through all steps again.
@@ -21,7 +21,7 @@ from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.between_writes import between_writes
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.throttled_log import ThrottledLog
-from pyraft_fast._storage import barrier, names
+from pyraft_fast._storage import names
 from pyraft_fast._storage.history import rename_retired_segments
 from pyraft_fast._storage.leftovers import rename_recovered_segments
 from pyraft_fast.errors import StorageError
@@ -43,7 +43,6 @@ async def rename_log(
     throttled_log = ThrottledLog(driver.log, WARN_SECONDS)
     while True:
         try:
-            await loop.run_in_executor(pool, barrier.put_up, *place)
             await between_writes(driver.disk, wal, wal.rename_segments)
             await loop.run_in_executor(pool, rename_retired_segments, *place)
             await loop.run_in_executor(pool, rename_recovered_segments, *place)

@@ -356,7 +356,6 @@ def _write_log(
     """Write the entries after the snapshot, the new membership and `commands`, as committed."""
     identity, found = survivor.identity, survivor.snapshot
     base, base_term = (0, 0) if found is None else (found.meta.index, found.meta.term)
-    old_segments = names.segments(_listed(disk, survivor.folder), identity.nid)
     wal, _ = open_wal(
         stage,
         identity.nid,
@@ -365,7 +364,6 @@ def _write_log(
         start=survivor.start,
         disk=disk,
         segment_bytes=segment_bytes,
-        ending=names.ending_of(segment.name for segment in old_segments),  # the level stays, too
     )
 
     try:

@@ -57,7 +57,7 @@ def led_cluster(own_addr: str, answers: Collection[ProbeReply | None]) -> Join |
     for answer in answers:
         if answer and not answer.removed and answer.leader_addr not in ("", own_addr):
             addresses = tuple(dict.fromkeys([answer.leader_addr, answer.addr]))
-            return Join(answer.cluster, addresses, answer.has_wal)
+            return Join(answer.cluster, addresses)
     return None
 
 

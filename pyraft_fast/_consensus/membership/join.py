@@ -80,8 +80,6 @@ class ProbeReply(Struct, frozen=True):
     - `names`: the listed host names under which it has found other nodes.
     - `observes`: it will not be a voter.
     - `is_restored`: its backup comes from `restore`, and not from `-l`.
-    - `has_wal`: its log files end in `.wal`, or it is new and knows that ending. A new log gets the
-      ending only if that keeps no node from running release 0.11.
     """
 
     nid: Name
@@ -96,7 +94,6 @@ class ProbeReply(Struct, frozen=True):
     names: Annotated[tuple[str, ...], Meta(max_length=256)] = ()
     observes: bool = False
     is_restored: bool = False
-    has_wal: bool = False
 
     def value(self) -> dict[str, object]:
         """The fields as they are sent."""
@@ -113,14 +110,12 @@ class Join(NamedTuple):
 
     cluster: int
     addresses: tuple[str, ...]
-    has_wal: bool = False
 
 
 class Bootstrap(NamedTuple):
     """Create the cluster, for this many voters."""
 
     voters: int
-    has_wal: bool = False
 
 
 class ProbeDelay(NamedTuple):
@@ -168,7 +163,7 @@ def decide(
     if alive:
         leaders = [a.leader_addr for a in alive if a.leader_addr]
         addresses = tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)]))
-        return Join(clusters.pop(), addresses, any(a.has_wal for a in alive))
+        return Join(clusters.pop(), addresses)
     if settled:
         reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
         return ProbeDelay(reason, True)
@@ -210,7 +205,7 @@ def _may_found(
             return ProbeDelay(reason, bool(other.listing) and not expect)
 
     loading = [a for a in (me, *others) if a.loads]
-    # With equal backups we choose the founder as earlier releases do, or two nodes might found.
+    # With equal backups we choose the founder as release 0.12 does, or two nodes might found.
     if len(_backups_of(loading)) > 1:
         loading = [a for a in loading if a.is_restored] or loading
     if len(backups := _backups_of(loading)) > 1:
@@ -222,7 +217,7 @@ def _may_found(
     founder = min(loading or [me, *others], key=lambda a: a.nid)
     if founder.nid != me.nid:
         return ProbeDelay(f"node {founder.nid} will found the cluster")
-    return Bootstrap(len(mine), all(a.has_wal for a in (me, *answers.values()) if a))
+    return Bootstrap(len(mine))
 
 
 def _backups_of(nodes: Sequence[ProbeReply]) -> dict[str, str]:
@@ -275,7 +270,6 @@ class Joiner:
             "",
             backup,
             observes=settings.observer,
-            has_wal=True,
         )
 
         self._ensemble = settings.others

@@ -93,7 +93,7 @@ class _Greeting(Struct):
     last: Unsigned = ENDLESS
     lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
     priority: Annotated[int, Meta(ge=0, lt=2**31)] = DEFAULT_PRIORITY
-    commits_alone: bool = False  # release 0.11 refuses a greeting that lacks it
+    commits_alone: bool = False
     home_index: Unsigned = 0
 
 

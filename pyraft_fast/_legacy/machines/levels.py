@@ -24,7 +24,6 @@ from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints, new_fields_of
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
-from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.rules import COMPUTED_WRITES, EXACT_CLASSES, EXACT_TYPES, OWN_CODECS
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
@@ -115,15 +114,8 @@ class EarlierLevels:
             self._use_level11_codecs(lineages)
         if rules.AGREEMENTS <= level < EXACT_CLASSES:
             self._use_codecs(lineages, former_type if level < OWN_CODECS else level9_type)
-        for lineage, _, method, runner in self._commands:
-            is_unasked = level == LEVEL_MIN and rules.UNASKED in lineage.entry.former
-            if level == COMPUTED_WRITES or is_unasked:
-                traits = method.answer.traits
-                if traits.may_show_bools and not traits.is_unknown_to_msgspec:
-                    old = cache(partial(Level2ValueType, method.answer))
-                    self._replace(
-                        runner, answer=partial(_kept_answer, lineage, runner, old, runner.answer)
-                    )
+        if level == COMPUTED_WRITES:
+            self._keep_level2_answers()
         if level >= COMPUTED_WRITES or not lineages:
             return
         for lineage in lineages:
@@ -148,6 +140,14 @@ class EarlierLevels:
                 self._adapt_machine(release.machine, lineage, level, resets)
         for command in self._commands:
             self._adapt_command(*command, level)
+
+    def _keep_level2_answers(self) -> None:
+        for lineage, _, method, runner in self._commands:
+            traits = method.answer.traits
+            if traits.may_show_bools and not traits.is_unknown_to_msgspec:
+                old = cache(partial(Level2ValueType, method.answer))
+                answer = partial(_kept_answer, lineage, runner, old, runner.answer)
+                self._replace(runner, answer=answer)
 
     def _use_level11_codecs(self, lineages: list[Lineage]) -> None:
         """Store, read arguments and answer as release 0.11 does."""
@@ -279,13 +279,8 @@ def _kept_answer(
     new: Callable[[Any], Any],
     value: Any,
 ) -> Any:
-    """A state from level 2 keeps that level's answers, such as OK for True inside a tuple.
-
-    At LEVEL_MIN, a handler in the log gets the new answer, as it does on a node of that release.
-    """
-    transaction = lineage.transaction
-    is_replicated = transaction.store.level == LEVEL_MIN and transaction.tracker.is_applying
-    is_kept = not (runner.is_typed or is_replicated) and rules.UNRECORDED in lineage.entry.former
+    """A state from level 2 keeps that level's answers, such as OK for True inside a tuple."""
+    is_kept = not runner.is_typed and rules.UNRECORDED in lineage.entry.former
     return old().answer(value) if is_kept else new(value)
 
 

@@ -4,26 +4,20 @@ import contextlib
 from collections.abc import Mapping
 from typing import NoReturn
 
-import msgspec
-
 from pyraft_fast._commands.spec import Source, mark
-from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.commands.entries import early_pin
 from pyraft_fast._server.upgrades.chooser import Chooser
-from pyraft_fast._server.upgrades.negotiator import Negotiator
 from pyraft_fast._server.upgrades.programs import Function
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import read_small
 from pyraft_fast._store.agreement import (
-    Agreement,
     HandlerVersion,
     Lacking,
     key_of,
     read_value,
 )
-from pyraft_fast._store.rules import COMPUTED_WRITES
 from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._store.words import Words
 
@@ -73,28 +67,7 @@ class ReplayingChooser(Chooser):
         return refused
 
 
-class ReplayingNegotiator(Negotiator):
-    """Also raises a log from level 2."""
-
-    def _offer(self, agreement: Agreement, changed: Agreement) -> None:
-        """With a rise from level 2, note in the catalog which machines have a state from there.
-
-        Nobody asked for that rise, so their Redis clients keep their answers until the next one.
-        The note needs a catalog, and must come before LEVEL_MIN, so the level rises in two steps.
-        """
-        machines, names = self._announcer.machines, self._announcer.mine.machines
-        is_rise = agreement.level < rules.MACHINE_CATALOG <= changed.level
-        stored = {name: machines.stored_version(name) for name in names} if is_rise else {}
-        if any(stored.values()):
-            changed = changed._replace(level=COMPUTED_WRITES)
-        super()._offer(agreement, changed)
-        for name in filter(stored.get, stored):
-            entry = {"former": [rules.UNRECORDED, rules.UNASKED], "version": stored[name]}
-            self.propose([MIGRATE, name, 0, "note", msgspec.json.encode(entry)])
-
-
 class ReplayingVersions(Versions):
     """Can replay the logs of all releases."""
 
-    negotiator_class = ReplayingNegotiator
     chooser_class = ReplayingChooser

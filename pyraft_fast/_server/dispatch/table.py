@@ -67,7 +67,7 @@ from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.copies import detach_other
 from pyraft_fast._store.databases import name_in
 from pyraft_fast._store.mistakes import OTHER_DATABASE
-from pyraft_fast._store.rules import GROUPED_HANDLERS, SCOPED_KEYS
+from pyraft_fast._store.rules import GROUPED_HANDLERS
 from pyraft_fast._store.selection import within
 from pyraft_fast._store.targets import (
     NOWHERE,
@@ -206,7 +206,7 @@ class DispatchTable:
         worker = table_offset_of(target)
         name, signature = split_name(spelling)
         spec = self._spec(worker, name)
-        if signature and not (spec is not None and _takes_signature(spec, signature, level)):
+        if signature and not (spec is not None and _takes_signature(spec, signature)):
             return None
         if spec is None:
             error = self._versions.elsewhere(worker, name)  # TRYAGAIN, if other nodes have it
@@ -534,11 +534,9 @@ class DispatchTable:
         self.digested.clear()
 
 
-def _takes_signature(spec: CommandSpec, signature: str, level: int) -> bool:
+def _takes_signature(spec: CommandSpec, signature: str) -> bool:
     """Whether a new call may be signed. Any client can have a name looked up."""
-    if spec.machine or spec.is_envelope or len(signature) > 2 * USER_CHARS_MAX:
-        return False
-    return not spec.write or level >= SCOPED_KEYS
+    return not (spec.machine or spec.is_envelope) and len(signature) <= 2 * USER_CHARS_MAX
 
 
 def _with_text(spec: CommandSpec, run: Handler) -> Handler:

@@ -20,7 +20,7 @@ from pyraft_fast._server.writes.batches cimport SentBatch
 from pyraft_fast._server.writes.propose cimport Proposer
 
 cdef double SLICE_SECONDS
-cdef int LEVEL_MIN, CALL_MOMENTS
+cdef int LEVEL_MIN
 cdef object THIS_NODE, SENDER, NEWER_NODE, packb
 
 
@@ -74,7 +74,7 @@ cdef class MachineWriteDriver:
         supervisor=CallSupervisor, call=BatchedCall, index=Py_ssize_t, now=double,
         began_ns=cython.longlong, until_ms=cython.longlong, reserved_us=cython.longlong,
         earlier_us=cython.longlong, result=Result, write=NumberedWrite, is_repeat_or_refused=bint,
-        was_on_trial=bint, logs_moments=bint, leads_clock=bint
+        was_on_trial=bint
     )
     cdef _run_calls(self, PendingEntry entry, double slice_end)
     cdef bint _is_timer(self, BatchedCall call) except -1

@@ -40,7 +40,6 @@ from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._server.writes.batches import SentBatch
 from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.computed import MakeFailure, ResultHeader, count_parts
-from pyraft_fast._store.rules import CALL_MOMENTS
 from pyraft_fast.errors import RaftException
 
 logger = get_logger(__name__)
@@ -337,7 +336,6 @@ class MachineWriteDriver:
     def _run_calls(self, entry: PendingEntry, slice_end: float) -> None:
         """Run calls until none is left, a break is due, or the batch needs a newer node."""
         supervisor = self._supervisor
-        logs_moments = self._level >= CALL_MOMENTS
         reserved_us = self._moments.reserved_us
 
         while (call := entry.next_call()) is not None:
@@ -347,8 +345,7 @@ class MachineWriteDriver:
                 entry.skip_call()
                 continue
 
-            leads_clock = entry.first.has_watched_call and logs_moments
-            until_ms = self._lead_clock(entry) if leads_clock else 0
+            until_ms = self._lead_clock(entry) if entry.first.has_watched_call else 0
             began_ns = monotonic_ns()
             index = len(entry.results)
             result = supervisor.run(entry.calls, index, self._make_failure, self._ask_if_alone)
@@ -365,7 +362,7 @@ class MachineWriteDriver:
 
             was_on_trial = entry.is_on_trial
             earlier_us, reserved_us = reserved_us, self._moments.reserved_us
-            if logs_moments and reserved_us != earlier_us:
+            if reserved_us != earlier_us:
                 entry.add_moment(reserved_us, until_ms)
             entry.add_result(result, write)
 

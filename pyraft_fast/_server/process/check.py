@@ -6,6 +6,7 @@ before a restart.
 
 import os
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -15,9 +16,11 @@ from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import check_closed
-from pyraft_fast._server.process.restore import check_backup, has_data
+from pyraft_fast._server.process.restore import check_backup, has_data, has_log
 from pyraft_fast._server.process.startup import config_warnings
+from pyraft_fast._storage import names
 from pyraft_fast._storage.pyraft_files import pyraft_refusal
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ConfigError, printable
 from pyraft_fast.worker.base_worker import BaseWorker
@@ -52,11 +55,27 @@ def report(
 
     warnings = [*warnings, *check_files(settings), *config_warnings(settings)]
     warnings += check_closed(settings, users.lets_in)
+    warnings += _old_levels(settings)
     lines = [f"warning: {text}" for text in warnings]
     if users.configured:
         lines.append(f"users: {', '.join(users.configured)}")
     lines.append(f"ok: node {settings.nid} at {settings.place}, with its data in {settings.folder}")
     return [*map(printable, lines)]
+
+
+def _old_levels(settings: Settings) -> Iterator[str]:
+    """Name each group whose log is only replayed. The endings of its segments show that."""
+    top = Path(settings.folder)
+    for folder in filter(Path.is_dir, [top, *sorted(top.glob("group-*"))]):
+        if not has_log(str(folder), settings.nid):
+            continue
+        segments = names.segments(os.listdir(folder), settings.nid)
+        if names.ending_of(segment.name for segment in segments) == names.LOG:
+            yield (
+                f"the log in {folder} is below level {LEVEL_MIN}. To upgrade node by node, first "
+                "send RAFT.UPGRADE to that group. Otherwise stop all nodes, and start them with "
+                "this release"
+            )
 
 
 def _check_writable(folder: Path, logfile: str | None) -> None:

@@ -1,38 +1,25 @@
-"""Looks after the data in the background: long jobs, packing, and full checks."""
+"""Looks after the data in the background: long jobs, packing, and values that cannot be stored."""
 
 from functools import partial
 from typing import Final
 
-from pyraft_fast._legacy.server.check_scheduler import CheckScheduler
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.replica.agreement import AgreementSubsystem
-from pyraft_fast._server.replica.checks import CheckSubsystem
-from pyraft_fast._server.replica.cluster import ClusterSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
 from pyraft_fast._server.replica.subsystem import Context
 
 JOB_PAUSE_SECONDS: Final = 0.005  # between a job's steps, and about as long as one takes
+RECHECK_SECONDS: Final = 10  # between looks at the values that make snapshots fail
 
 
 class Housekeeping:
     """Loop thread only."""
 
-    def __init__(
-        self,
-        context: Context,
-        agreement: AgreementSubsystem,
-        checks: CheckSubsystem,
-        paths: PathSubsystem,
-        cluster: ClusterSubsystem,
-    ) -> None:
+    def __init__(self, context: Context, paths: PathSubsystem) -> None:
         self._host = context.host
         self._loop = context.loop
-        self._state = context.state
-        self._monitor = checks.monitor
-        self._proposer, self._read_queue = paths.proposer, paths.read_queue
-        self._roles, self._availability = cluster.roles, cluster.availability
+        self._read_queue = paths.read_queue
         self._jobs_soon = DeferredCall(context.loop, self._run_jobs, JOB_PAUSE_SECONDS)
-        self._checks = CheckScheduler(context.host.store, agreement.versions.negotiator.propose)
+        self._seconds = 0
 
     def begin(self) -> None:
         # A background job is long work that is done in steps. Handlers on the program's additional
@@ -41,17 +28,13 @@ class Housekeeping:
         jobs.run_with(partial(self._loop.call_soon_threadsafe, self._jobs_soon))
 
     def second_passed(self) -> None:
+        databases = self._host.store.databases
+        self._seconds += 1
         # This converts values to a compact form, so the program's threads must not read meanwhile.
         with self._read_queue.lock:
-            self._host.store.databases.second_passed()
-        self._schedule_checks()
-
-    def _schedule_checks(self) -> None:
-        """Have large values checked in full from time to time, while all is well."""
-        is_current = self._state.is_whole() and self._availability.is_current
-        is_serving = is_current and self._proposer.serving and not self._monitor.is_undecided
-        is_leader = self._roles.current.role == "leader"
-        self._checks.second_passed(is_serving, is_leader)
+            databases.second_passed()
+            if self._seconds % RECHECK_SECONDS == 0:
+                databases.full_checks.forget_fixed_faults(databases.enter)
 
     def _run_jobs(self) -> None:
         """Do one step of the background jobs, such as building an index, and plan the next."""

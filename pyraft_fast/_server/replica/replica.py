@@ -159,7 +159,7 @@ class Replica:
             self.flush_replies,
         )
         self.readiness = Readiness(context, agreement, checks, paths, log, cluster, memory)
-        self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
+        self._housekeeping = Housekeeping(context, paths)
         self.cards = Cards(
             settings.http or "",
             bool(settings.tls_port),

@@ -34,7 +34,7 @@ class Mirror:
         self._waits: dict[asyncio.Future[None], Wait] = {}
         self._failures: dict[str, int] = {}  # `BoundCommand` counts errors here; nothing reads them
 
-    def begin(self, agreement: bytes, version: int, now_ms: int, moment_us: int = 0) -> None:
+    def begin(self, agreement: bytes, version: int, now_ms: int, moment_us: int) -> None:
         """Drop the old copy, and adopt the owner's rules, position in the log, and time."""
         self.invalidate()
         store = self._store
@@ -92,9 +92,7 @@ class Mirror:
         self._machines.feed.restore((missing[0], missing[1]), history)
         self.cluster, self.is_loaded = cluster, True
 
-    def update(
-        self, version: int, now_ms: int, updates: list[list[Any]], moment_us: int = 0
-    ) -> None:
+    def update(self, version: int, now_ms: int, updates: list[list[Any]], moment_us: int) -> None:
         """Store the changes of some commands, and wake the conditions that have looked at them."""
         touched: set[Any] = set()
         self._store.now_ms = now_ms

@@ -122,12 +122,7 @@ class Publisher:
             self._versions = versions
             self.replaced()
         updates, self._updates = self._updates, []
-        self._publish(self._send, [store.version, store.now_ms, updates, *self._moment()])
-
-    def _moment(self) -> list[int]:
-        """The last argument of a message. Below level 11, a client may be too old to take it."""
-        latest_us = self.store.moments.latest_us
-        return [latest_us] if latest_us else []
+        self._publish(self._send, [store.version, store.now_ms, updates, store.moments.latest_us])
 
     def copy(self, subscriber: Subscriber) -> None:
         """Give a subscriber the machines as they are now. Raises TryAgain during a migration."""
@@ -162,7 +157,7 @@ class Publisher:
             for store in stores
         ]
         agreement = store.agreement.encode()
-        begin = frame("begin", agreement, store.version, store.now_ms, *self._moment())
+        begin = frame("begin", agreement, store.version, store.now_ms, store.moments.latest_us)
         loaded = frame("loaded", feed.cluster(), missing)
 
         def frames() -> Iterator[bytes]:

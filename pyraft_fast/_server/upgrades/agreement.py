@@ -59,7 +59,7 @@ class Program(NamedTuple):
     `memory` says how full it is, and `machines` which classes it has for its typed machines.
     `unheard` are the members whose programs it does not know, and which should reply at once.
     `started_ms` is when it started, by its own clock, or 0 if unknown. It shows a restart.
-    `processor` is its kind of processor, such as "x86_64". Releases up to 0.9 leave it empty.
+    `processor` is its kind of processor, such as "x86_64".
     `saved_level` is the level that it is ready to rise to, or 0; see `rise`.
     """
 
@@ -106,8 +106,8 @@ class _Body(Struct, array_like=True):
 def encode(program: Program) -> bytes:
     """Encode an announcement as a note, with the fields of `_Body`.
 
-    Older releases expect exactly three fields for each version, but ignore extra fields at the end
-    of the note. So each further field travels there, as a list with one value for each version.
+    The first three fields of a version are in `offers`. Each further one travels at the end of the
+    note, as a list with one value for each version.
     """
     offers = {
         name: [
@@ -140,8 +140,8 @@ def decode(note: bytes) -> Program:
     """The program in a note about one. Raises ProtocolError."""
     body = convert(unpackb(note)[2:], _Body, "a note about a program")
 
-    # These lists have one value for each offered version, in order; see `encode`. An older release
-    # sends none, and 0 stands for an unknown fingerprint.
+    # These lists have one value for each offered version, in order; see `encode`. A list may be
+    # empty, and 0 stands for an unknown fingerprint.
     reaches, sources, named = iter(body.reaches), iter(body.sources), iter(body.named_sources)
     layouts = (layout or () for layout in body.layouts)
     offers = {

@@ -143,9 +143,9 @@ class Negotiator:
     def _should_propose(self, agreement: Agreement) -> bool:
         """Whether this node proposes agreements. The leader does, and in one case a follower."""
         if agreement.level < LEVEL_MIN:
-            # A leader with release 0.11 rises by itself only as far as COMPUTED_WRITES, so from
-            # there a follower proposes too. We must have caught up, because the level also looks
-            # this low while the data are being loaded.
+            # A leader with an older release may be content with this level, so from COMPUTED_WRITES
+            # on a follower proposes too. We must have caught up, because the level also looks this
+            # low while the data are being loaded.
             may_propose = self.leads or agreement.level >= COMPUTED_WRITES
             return may_propose and self._announcer.is_current
 
@@ -189,14 +189,14 @@ class Negotiator:
         if self._is_young:
             return ""
         if has_old_conversion(store):
-            return "a migration that an earlier release began has yet to finish"
+            return "a migration that is in the log has yet to finish"
 
         # A node that is still awaited may be running an older release, which the rise would stop.
         _, awaited = self._announcer.active_programs()
         voters = self._announcer.voters
         if awaited or (unknown and 2 * len(voters.difference(unknown)) <= len(voters)):
             return (
-                f"the log has the format of release 0.{store.level}, and some nodes "
+                f"the log must rise from level {store.level}, but some nodes "
                 f"({', '.join(unknown)}) have not reported their release yet; start or remove them"
             )
         return ""

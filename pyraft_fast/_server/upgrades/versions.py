@@ -39,8 +39,7 @@ class Versions:
     A change to the program reaches the other nodes and the log before any write that needs it.
     """
 
-    # A subclass in `_legacy` replaces these, to replay the logs of old releases.
-    negotiator_class = Negotiator
+    # A subclass in `_legacy` replaces this, to replay the logs of old releases.
     chooser_class = Chooser
 
     def __init__(
@@ -59,7 +58,7 @@ class Versions:
         self._is_stale = True  # a table changed since `refresh`
         self._basis: object = None  # of the machines, when `tick` last checked them
         self.announcer = Announcer(host, loop, owner)
-        self.negotiator = self.negotiator_class(host, loop, settings, system, self.announcer, owner)
+        self.negotiator = Negotiator(host, loop, settings, system, self.announcer, owner)
         self.chooser = self.chooser_class(host, settings, system, self.announcer, owner)
         self.machines.attach(self.negotiator)
         self.executor = self.machines.executor

@@ -146,7 +146,7 @@ class Tree(Machine, name="zookeeper", version=1):
     def load(self, zxid: int, copies: list[Copy], is_last: bool) -> None:
         """Adds znodes for `pyraft-fast import`, parents first. The root starts a new import."""
         if self._work.store.level < rules.ZOOKEEPER_EXTRAS:
-            raise CommandError("finish the cluster's upgrade with RAFT.UPGRADE, and try again")
+            raise CommandError("the log's level has no import")
         self._add_built_ins()
 
         # This passes all ACLs, so it must not get at anything that a client has stored.

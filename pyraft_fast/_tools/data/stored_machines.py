@@ -157,7 +157,7 @@ class StoredMachine:
         if field in self.entry.converting:
             if not self.entry.is_computed:
                 raise StorageError(
-                    f"an earlier release was migrating {self.name}.{field}: let your program "
+                    f"{self.name}.{field} is in the middle of a migration: let your program "
                     "finish that, for example with `pyraft-fast dev --backup`"
                 )
             # After a migration's switch, the converted values wait in a spare store for a while.

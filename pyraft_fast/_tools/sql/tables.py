@@ -93,8 +93,8 @@ def _tables_of(machine: StoredMachine, shows_secrets: bool) -> Iterator[Table]:
 
 def _refuse(machine: str) -> Iterator[Any]:
     raise RaftException(
-        f"these data are from below level 12, and do not say which fields of {machine} are secret: "
-        "pass --show-secrets, or use data from after RAFT.UPGRADE"
+        f"these data do not say which fields of {machine} are secret: pass --show-secrets, or use "
+        "a new backup"
     )
 
 

@@ -128,7 +128,7 @@ class Method(NamedTuple):
         return call if keywords else function
 
     def with_types(self, replace: Callable[[ValueType], ValueType]) -> Method:
-        """Return a copy with other forms, to encode arguments and answers for older nodes."""
+        """Return a copy with other forms, to encode arguments and answers as old levels do."""
         parameters = tuple(one._replace(form=replace(one.form)) for one in self.parameters)
         more = self.more and self.more._replace(form=replace(self.more.form))
         return self._replace(parameters=parameters, more=more, answer=replace(self.answer))

@@ -71,9 +71,7 @@ class RepairedField:
 
     def __init__(self, machine: Machine, attribute: str) -> None:
         if not machine._work.rules.has_repairs:
-            raise CommandError(
-                "a repair needs level 12: upgrade all nodes, and then send RAFT.UPGRADE"
-            )
+            raise CommandError("the log's level has no repairs")
         shape = shape_of(type(machine))
         assigned = shape.implicit.keys() & machine._fields.data.keys()
         names = (*shape.fields, *sorted(assigned), *shape.tables)

@@ -29,7 +29,6 @@ from pyraft_fast.machines._values.purpose import ENCODE, STORE
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._failures import (
     CODE,
-    VALUE_BYTES_MAX,
     Details,
     describe,
     details_of,
@@ -48,10 +47,7 @@ class Raised(msgspec.Struct, array_like=True):
     is_wrapped: bool  # a HandlerError has it as its cause
     is_shown: bool  # clients get the details
     details: bytes
-
-    # The attributes with the program's own types, each as module, class and encoded value.
-    # `details` has them too, but pyraft-fast 0.6 looks for them here.
-    objects: dict[str, tuple[str, str, bytes]]
+    unused: dict[str, Any] = {}  # release 0.12 refuses an error without this field
 
 
 class _Classes(msgspec.Struct):
@@ -85,7 +81,6 @@ def pack_error(error: RaftException) -> bytes:
         if not shown:  # clients get no details of our own errors or of large ones, but nodes do
             reply = line.encode(errors="replace").decode()
             details = msgspec.json.encode(describe(reply, raised, pack_object))
-    objects = _pack_objects(raised)
 
     # This node keeps the original error. A retry must find the same details on it as `unpack_error`
     # sets on the other nodes.
@@ -99,21 +94,8 @@ def pack_error(error: RaftException) -> bytes:
         is_wrapped=raised is not error,
         is_shown=bool(shown),
         details=details,
-        objects=objects,
     )
     return msgspec.msgpack.encode(sent)
-
-
-def _pack_objects(raised: BaseException) -> dict[str, tuple[str, str, bytes]]:
-    """The small attributes of an exception that have the program's own types."""
-    objects = {}
-    for name, value in vars(raised).items():
-        kind: Any = type(value)
-        with contextlib.suppress(Exception):
-            data = b"" if kind.__module__ == "builtins" else _form_of(kind).keep(value)
-            if 0 < len(data) <= VALUE_BYTES_MAX:
-                objects[name] = kind.__module__, kind.__qualname__, data
-    return objects
 
 
 def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
@@ -132,7 +114,7 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
         # `read_details` parses a client's error line, so we wrap the details in one. `read` is a
         # `Details`, or None if there is nothing to rebuild.
         read = read_details(ReplyError(details), unpack_object)[1] if is_awaited else None
-        raised = read and _rebuild(read, sent)
+        raised = read and _rebuild(read)
         if read and sent.is_wrapped:
             error = HandlerError(message)
             error.__cause__ = raised
@@ -163,14 +145,10 @@ def _packages_of(machine: type[Machine]) -> Iterator[str]:
         yield from _packages_of(subclass)
 
 
-def _rebuild(details: Details, sent: Raised) -> BaseException:
+def _rebuild(details: Details) -> BaseException:
     """Create the program's exception, with those attributes that this process can decode."""
     kinds = filter(None, (_find_exception(*names) for names in details.classes))
     raised = _new(kinds, details.args)
-    for name, (module, qualname, data) in sent.objects.items():
-        with contextlib.suppress(Exception):  # this program lacks the class, or has another
-            if (kind := imported_class(module, qualname)) is not None:
-                details.attributes[name] = _form_of(kind).fetch(data)
     details.restore(raised)
     return raised
 

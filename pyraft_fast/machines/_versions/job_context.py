@@ -60,19 +60,18 @@ class JobContext:
     def is_shared(self, release: Release) -> bool:
         """Whether all nodes have announced this very class. One that is yet to speak has not."""
         offers = self._offers(release.version)
-        return all(offer is not None and release.has_code(offer.code) for offer in offers)
+        return all(offer is not None and offer.code == release.code for offer in offers)
 
     def shares_interface(self, release: Release) -> bool:
-        """Whether all nodes that report their commands' schemas have those of this class."""
+        """Whether all nodes have the command schemas of this class."""
         offers = self._offers(release.version)
-        return all(offer and offer.interface in (0, release.interface) for offer in offers)
+        return all(offer and offer.interface == release.interface for offer in offers)
 
     def has_mixed_classes(self) -> bool:
         """Whether the nodes have different classes for the version in charge."""
         offers = self._offers(self.lineage.version)
         codes = {offer.code for offer in offers if offer is not None}
-        release = self.lineage.releases.get(self.lineage.version)
-        return len(codes) > 1 and not (release and all(map(release.has_code, codes)))
+        return len(codes) > 1
 
     def _offers(self, version: int) -> list[MachineOffer | None]:
         nodes = self.cluster.machine_offers().values()

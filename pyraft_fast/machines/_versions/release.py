@@ -15,7 +15,6 @@ from msgspec.inspect import DecimalType
 
 from pyraft_fast._commands.fingerprint import (
     fingerprint,
-    in_other_dialects,
     serialized,
     tree_of,
     unwrapped,
@@ -195,26 +194,14 @@ class Release:
     @cached_property
     def code(self) -> int:
         """A fingerprint of the schema, the migration's code, and the fields that it drops."""
-        return self._code_with(self._migration_codes())
+        summary = self._migration_summary(self.declared.schema)
+        return catalog.checksum([summary, self._migration_codes(), *sorted(self.dropped)])
 
     @cached_property
     def interface(self) -> int:
         """A checksum of what the catalog's history records, and `code` leaves out."""
         declared = self.declared
         return catalog.checksum([declared.commands, declared.unannotated, declared.display])
-
-    def has_code(self, code: int) -> bool:
-        """Whether a node that announces this `code` has the same class."""
-        return code == self.code or code in self._other_codes
-
-    @cached_property
-    def _other_codes(self) -> list[int]:
-        """The codes that release 0.11 may announce for this class, depending on its Python."""
-        return [*map(self._code_with, in_other_dialects(self._migration_codes))]
-
-    def _code_with(self, migration_codes: list[int]) -> int:
-        summary = self._migration_summary(self.declared.schema)
-        return catalog.checksum([summary, migration_codes, *sorted(self.dropped)])
 
     def _migration_summary(self, schema: Schema) -> str:
         """Return a text like "migrate shop 2 1a2b3c4d" that identifies the migration.

@@ -76,7 +76,7 @@ def is_ready(node: Node, login: dict[str, object]) -> bool:
 def test_an_open_cluster_is_upgraded_and_closed_while_it_serves(
     old: Cluster, hosts: list[Host]
 ) -> None:
-    found(old)
+    found(old, "--insecure")
     assert (5011, "node") in ways_in(hosts[0])
     counter = Counter(old.nodes, "before")
     try:
@@ -95,30 +95,27 @@ def test_an_open_cluster_is_upgraded_and_closed_while_it_serves(
 
 
 def test_a_node_of_an_open_cluster_does_not_start_without_those_steps(old: Cluster) -> None:
-    found(old)
+    found(old, "--insecure")
     for node in old.nodes[:2]:  # the first knows of the others only from its files
         assert node.stop() == 0
         node.python, node.env = CURRENT
-        assert node.start().process.wait(WAIT_SECONDS) != 0
+        flags = [flag for flag in node.flags if flag != "--insecure"]
+        assert node.start(*flags).process.wait(WAIT_SECONDS) != 0
         assert "is on another host, which needs a cluster secret" in node.text()
         node.start(*node.flags, "--insecure")
         old.wait_ready()
 
 
-@pytest.mark.parametrize(("before", "during"), [(["--tls-cluster"], []), ([], ["--insecure"])])
-def test_a_cluster_with_tls_is_upgraded_while_it_serves(
-    old: Cluster, tmp_path: Path, before: list[str], during: list[str]
-) -> None:
+def test_a_cluster_with_tls_is_upgraded_while_it_serves(old: Cluster, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     cert, key = authority.sign("node", hosts=[node.host for node in old.nodes])
     flags = [*LAST, "--tls-port", "5010", "--tls-cert-file", cert, "--tls-key-file", key]
     flags += ["--tls-ca-cert-file", str(authority.file), "--tls-auth-clients", "no"]
     ours = {"password": PASSWORD, "tls": str(authority.file)}
     theirs = {"password": PASSWORD, "ssl": True, "ssl_ca_certs": str(authority.file)}
-    found(old, *flags, *before, **ours)
+    found(old, *flags, **ours)
     counter = Counter(old.nodes, "count", **ours)
     try:
-        roll(old, counter, *flags, *during, **theirs)
         roll(old, counter, *flags, **theirs)
     finally:
         counter.stop()

@@ -3,10 +3,9 @@
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._server.upgrades import negotiator
-from pyraft_fast._store import rules
 from pyraft_fast._store.codes import ALIAS, freeze
 from tests.sim.cluster import Cluster
+from tests.sim.level_11 import check_in_full, level_11, rise
 from tests.support.samples import sample
 from tests.support.thresholds import using
 
@@ -51,14 +50,14 @@ def prepare(node):
     node.worker.handler["write"] = [write, "we", 1, 1]
 
 
-@pytest.fixture(autouse=True)
-def level_11(monkeypatch):
-    """Later levels check all of a write at once."""
-    monkeypatch.setattr(negotiator, "LEVEL", 11)
+@pytest.fixture
+def patch():
+    with level_11() as patch:
+        yield patch
 
 
 @pytest.fixture
-def cluster():
+def cluster(patch):
     with using(LOW), Cluster(prepare=prepare) as cluster:
         cluster.run_until(lambda: not cluster.client().send("write", "pass").error)
         yield cluster
@@ -86,8 +85,6 @@ def values_of(node, database):
 def test_a_restarted_node_has_the_same_data(cluster, case, database):
     share, change = CASES[case]
     leader, follower = cluster.leader(), cluster.follower()
-    checks = leader.host.store.databases.full_checks
-    checks.cost = 10**9  # postpones the full check
     client = cluster.client(leader)
     client.call("select", database)
     client.call("write", FILL)
@@ -99,32 +96,19 @@ def test_a_restarted_node_has_the_same_data(cluster, case, database):
     cluster.client(follower).call("get", "current")
     assert values_of(follower, database) == values_of(leader, database)
 
-    checks.cost = 0
-    cluster.run_until(lambda: not any(map(has_aliases, cluster.nodes)))
+    check_in_full(cluster, database, [*values_of(leader, database)])
+    assert not any(map(has_aliases, cluster.nodes))
     assert values_of(follower, database) == values_of(leader, database)
 
 
-def test_parts_are_separated_after_all_nodes_have_restarted(cluster):
-    cluster.leader().host.store.databases.full_checks.cost = 10**9
+def test_parts_are_separated_when_the_level_rises(cluster, patch):
     cluster.client().call("write", FILL)
     cluster.client().call("write", CASES["dict"][0])
     for node in cluster.nodes:
         cluster.client(node).call("get", "current")
         cluster.client(node).call("save")
         assert has_aliases(node)
+    rise(cluster, patch)
     for node in cluster.nodes:
-        cluster.kill(node)
-    for node in cluster.nodes:
-        cluster.start(node)
-    cluster.wait_ready()
-    cluster.run_until(lambda: not any(map(has_aliases, cluster.nodes)))
-
-
-def test_the_previous_release_gets_no_item_that_it_cannot_read(cluster, monkeypatch):
-    leader = cluster.leader()
-    cluster.client(leader).call("write", FILL)
-    cluster.client(leader).call("write", CASES["dict"][0])
-    assert has_aliases(leader)
-    with monkeypatch.context() as patch:
-        patch.setattr(leader.host.store, "level", rules.SAVED_ALIASES - 1)
-        assert not has_aliases(leader)
+        seats = node.host.store.data["seats"]
+        assert seats[5] == seats[7] and seats[5] is not seats[7]

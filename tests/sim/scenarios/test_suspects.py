@@ -6,8 +6,10 @@ import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast._server.upgrades import negotiator
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.repairs import RESUME
 from tests.sim.cluster import Cluster, Node
+from tests.sim.level_11 import level_11
 from tests.support.samples import sample
 
 ODD: set[str] = set()  # the nodes on which the next call has another result
@@ -108,11 +110,7 @@ def test_different_handlers_do_not_cost_a_node_either() -> None:
         assert differ(cluster, node, "heard") == ["heard"]
 
 
-def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(negotiator, "LEVEL", 11)  # later levels refuse such a value
-
+def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair() -> None:
     def slip(node: Any, words: Any) -> None:
         node.data.setdefault("sailings", {str(at): {"day": 1} for at in range(1100)})
         if words[1:]:
@@ -124,12 +122,12 @@ def test_a_value_that_no_snapshot_takes_does_not_hold_up_a_repair(
     def prepare(node: RaftNode) -> None:
         node.worker.handler.update(slip=[slip, "we", 0, 1], own=[own, "we", 0, 0])
 
-    with Cluster(prepare=prepare) as cluster:
+    with level_11() as patch, Cluster(prepare=prepare) as cluster:  # later levels refuse the value
+        cluster.client().call("slip")
+        cluster.client().call("slip", "now")
         leader = cluster.leader()
-        cluster.client(leader).call("slip")
-        cluster.client(leader).call("slip", "now")
-        monkeypatch.undo()  # handlers are compared only from level 13
-        cluster.run_until(lambda: leader.host.store.level == negotiator.LEVEL)
+        patch.setattr(negotiator, "LEVEL", LEVEL)  # handlers are compared only from level 13
+        cluster.run_until(lambda: leader.host.store.level == LEVEL)
         cluster.simulation.diverging.struck = cluster.now
         cluster.client(leader).send("own")
         cluster.run_until(lambda: repairs(leader)["repairs_uncleared"] > 0)

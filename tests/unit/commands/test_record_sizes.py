@@ -69,14 +69,13 @@ def test_a_record_is_checked_in_full_at_once(node, make, size):
         ("swapdb 0 1", 1, "key"),
     ],
 )
-def test_the_full_check_separates_a_large_container(node, make, words, database, key, caplog):
+def test_the_full_check_separates_a_large_container(node, make, words, database, key):
     at = fill(node, make, 1025)
     share(node, at)
     node.run(*words.split())
     store = node.store.databases.enter(database)
-    store.databases.full_checks.run(store, list(store.tracker.stored.unchecked))
+    store.databases.full_checks.run(store, [key])
     assert not is_shared(store.data[key], at)
-    assert "handler 'edit'" in caplog.text and "copy.deepcopy" in caplog.text
 
 
 @pytest.mark.parametrize("count", [4096, 4097])

@@ -13,7 +13,6 @@ import pytest
 from pyraft_fast._ipc import pipe
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._storage.names import NodeFile
-from pyraft_fast._storage.snapshot import read_meta
 from tests.e2e.cluster import Node
 from tests.e2e.shim import Knob, Shim
 from tests.support.platform import LINUX_ONLY
@@ -250,8 +249,7 @@ def test_a_snapshot_to_load_founds_a_new_cluster(one: FakeServing) -> None:
     assert one.ready is not None
     assert old is not None
     assert one.ready.cluster != old.cluster
-    stub = read_meta(str(one.folder / NodeFile.LOAD.name_for("n1")))
-    assert stub.index == 0, "only the empty file of `barrier` is left in the backup's place"
+    assert not (one.folder / NodeFile.LOAD.name_for("n1")).exists()
     assert Path(f"{backup}.kept").exists(), "it is of another cluster, and somebody's backup"
 
 

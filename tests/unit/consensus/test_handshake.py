@@ -378,9 +378,10 @@ def test_another_certificate_of_the_authority_cannot_sit_between_nodes(
             with pytest.raises(Unreachable, match="something in between ends TLS"):
                 await ask(relayed, "PROBE", {}, 5.0, one.auth)
 
-            # The relay itself works: nodes that bind nothing, like those of 0.11, get through.
+            # A nonce without the mark does not turn the binding off.
             monkeypatch.setattr(handshake, "new_nonce", lambda: os.urandom(secrets.NONCE_BYTES))
-            assert await ask(relayed, "PROBE", {}, 5.0, one.auth) == {"op": "PROBE"}
+            with pytest.raises(Unreachable, match="something in between ends TLS"):
+                await ask(relayed, "PROBE", {}, 5.0, one.auth)
 
     run_with([one, two], test)
 

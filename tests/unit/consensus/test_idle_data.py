@@ -46,7 +46,8 @@ def test_files_under_another_id(folder: str, address: str, is_refused: bool) -> 
 
 
 def test_a_backup_that_was_restored_for_another_id() -> None:
-    barrier.put_up(OS.disk, ".", "1")
+    Path(NodeFile.LOAD.name_for("1")).touch()
+    Path(NodeFile.RESTORE.name_for("1")).write_text(barrier.TEXT)
     assert not refusal("-i 2")
     Path(NodeFile.RESTORE.name_for("1")).write_text("120 bytes, crc32c 00000001")
     assert "was restored for node 1" in refusal("-i 2")

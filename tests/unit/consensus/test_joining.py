@@ -110,7 +110,7 @@ def test_the_node_with_a_snapshot_to_load_founds() -> None:
 def test_a_restored_node_founds_in_place_of_those_with_another_file_from_a_flag(
     backup: str, restored: list[str], founders: list[str]
 ) -> None:
-    """With equal files, n1 must found: on release 0.10, it would do so whatever n3 decides."""
+    """With equal files, n1 must found: on release 0.12, it would do so whatever n3 decides."""
     answers = {
         nid: make_answer(
             nid,

@@ -289,7 +289,7 @@ def test_three_fresh_nodes_agree_on_one_founder_and_the_others_join() -> None:
 
     async def found() -> None:
         joiner = make_joiner(hosts[0], hosts[1:])
-        assert await joiner.run() == Bootstrap(3, has_wal=True)
+        assert await joiner.run() == Bootstrap(3)
         hosts[0].answers = lead
 
     async def join(host: Host) -> None:
@@ -335,7 +335,7 @@ def test_a_name_with_addresses_of_both_families_stands_for_one_machine() -> None
     async def test() -> None:
         founder, other = make_joiner(one, [two], both), make_joiner(two, [one], both)
         waiting = asyncio.ensure_future(other.run())
-        assert await asyncio.wait_for(founder.run(), WAIT_SECONDS) == Bootstrap(2, has_wal=True)
+        assert await asyncio.wait_for(founder.run(), WAIT_SECONDS) == Bootstrap(2)
         waiting.cancel()
 
     run_with([one, two], test)

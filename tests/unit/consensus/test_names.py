@@ -52,9 +52,7 @@ def test_a_replica_that_expects_no_others_founds_a_cluster_alone() -> None:
     host = Host("n1")
 
     async def test() -> None:
-        assert await asyncio.wait_for(Seeker(host, [host], 1).task, WAIT_SECONDS) == Bootstrap(
-            1, has_wal=True
-        )
+        assert await asyncio.wait_for(Seeker(host, [host], 1).task, WAIT_SECONDS) == Bootstrap(1)
 
     run_with([host], test)
 
@@ -74,7 +72,7 @@ def test_replicas_that_appear_one_after_another_found_one_cluster() -> None:
         for seeker in seekers:
             seeker.seen = hosts
         assert await found_by(seekers) == ["n1"]
-        assert seekers[0].task.result() == Bootstrap(3, has_wal=True)
+        assert seekers[0].task.result() == Bootstrap(3)
         end(seekers)
 
     run_with(hosts, test)
@@ -102,7 +100,7 @@ def test_more_replicas_than_expected_are_in_the_same_cluster() -> None:
     async def test() -> None:
         seekers = [Seeker(host, hosts, 3) for host in hosts]
         assert await found_by(seekers) == ["n1"]
-        assert seekers[0].task.result() == Bootstrap(4, has_wal=True)
+        assert seekers[0].task.result() == Bootstrap(4)
         end(seekers)
 
     run_with(hosts, test)

@@ -1,15 +1,14 @@
 """Runs a few lines of Python as a handler on a test cluster."""
 
 from contextlib import contextmanager
-from unittest.mock import patch
 
 import pytest
 
 from pyraft_fast._commands.call_context import CallContext
 from pyraft_fast._native._keyspace import ReadHandler
-from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.copies import detach_other
 from pyraft_fast.testing import Cluster
+from tests.support.level_11 import write_level_11
 
 # These handlers cannot be imported by the process that would replay them.
 NOT_COMPARED = pytest.mark.filterwarnings("ignore::pyraft_fast.testing.NotCompared")
@@ -23,11 +22,13 @@ from zoneinfo import ZoneInfo
 
 
 @contextmanager
-def running_at(level, **constants):
-    """Like `running`, for a cluster that stays at an older level."""
-    with patch.object(negotiator, "LEVEL", level), running(**constants) as cluster:
-        assert cluster.node.store.level == level
-        yield cluster
+def running_at_11(**constants):
+    """Like `running`, for a cluster that writes a log of level 11."""
+    with pytest.MonkeyPatch.context() as patch:
+        write_level_11(patch)
+        with running(**constants) as cluster:
+            assert cluster.node.store.level == 11
+            yield cluster
 
 
 @contextmanager

@@ -5,20 +5,29 @@ from unittest.mock import patch
 
 import pytest
 
+from pyraft_fast._server.replica.housekeeping import RECHECK_SECONDS
 from pyraft_fast._server.upgrades import negotiator
 from pyraft_fast._store.types import LongList
 from pyraft_fast.errors import CommandError, TryAgain
+from tests.support.level_11 import write_level_11
 from tests.support.thresholds import using
-from tests.unit.handlers.running import NOT_COMPARED, running_at
+from tests.unit.handlers.running import NOT_COMPARED, running_at_11
 from tests.unit.ready.started import started
+from tests.unit.server import fake
 
 pytestmark = NOT_COMPARED
 
 
 @pytest.fixture
 def cluster():
-    with running_at(11, EMPTY=[], TryAgain=TryAgain) as cluster:
+    with running_at_11(EMPTY=[], TryAgain=TryAgain) as cluster:
         yield cluster
+
+
+def rise(cluster):
+    with patch.object(negotiator, "LEVEL", 12):
+        cluster.pass_time(2)  # a new cluster takes the highest level
+    assert cluster.node.store.level == 12
 
 
 def faults(cluster):
@@ -36,7 +45,8 @@ def test_a_refused_write_deletes_no_account(cluster, count):
     assert ("RAFT.REPAIR PRUNE" in str(caught.value)) == bool(faults(cluster)) != is_undone
 
     cluster.write("for name in data['bank']: data['bank'][name] = int(data['bank'][name])")
-    cluster.pass_time(2)
+    for _ in range(RECHECK_SECONDS + 1):
+        cluster.pass_time(1)
     assert not faults(cluster)
     cluster.restart()
     assert cluster.send("hlen", "bank") == count
@@ -82,7 +92,7 @@ def test_a_mistake_is_undone_if_the_node_has_the_old_contents(cluster, mistake):
 def test_a_mistake_is_undone_in_a_long_list_that_was_drained(push, pop):
     """The remaining elements are in the list's front in one case, and in its tail in the other."""
     sizes = {"long_list_min": 100, "list_block_elements": 4, "plain_list_max": 1}
-    with using(sizes), running_at(11) as cluster:
+    with using(sizes), running_at_11() as cluster:
         cluster.send(push, "jobs", *["done"] * 100)
         cluster.write(f"node.call('{push}', 'jobs', {{'log': []}}, {{'log': []}})")
         cluster.send(pop, "jobs", 100)
@@ -161,7 +171,7 @@ def test_a_key_that_is_no_str_is_warned_of_and_listed_as_text(cluster, caplog, k
 def test_a_shared_record_does_not_escape_to_another_database(cluster):
     cluster.write("data['a'] = {'n': 1}")
     cluster.write("data['b'] = data['a']; node.call('move', 'b', 1)")
-    cluster.pass_time(2)
+    rise(cluster)
     cluster.write("data['a']['n'] = 2")
     assert cluster.node.store.databases.enter(1).data["b"] == {"n": 1}
 
@@ -190,16 +200,6 @@ class State(str, Enum):
     PAID = "paid"
 
 
-@pytest.mark.parametrize(("count", "warns"), [(1000, False), (1100, True)])
-def test_a_member_of_an_enum_that_outlasts_its_handler_is_reported(caplog, count, warns):
-    with running_at(11, State=State) as cluster:
-        cluster.write(f"data['orders'] = [dict(state='new') for _ in range({count})]")
-        cluster.write("data['orders'][5]['state'] = State.PAID")
-        cluster.pass_time(2)
-        assert cluster.get("str(data['orders'][5]['state'])") == "paid"
-    assert ("key 'orders', which held a member of an enum" in caplog.text) == warns
-
-
 def test_a_handler_that_fails_keeps_its_changes_and_its_mistakes_pass(cluster, caplog):
     cluster.send("set", "n", 1, "ex", 60)
     with pytest.raises(ZeroDivisionError):
@@ -207,14 +207,16 @@ def test_a_handler_that_fails_keeps_its_changes_and_its_mistakes_pass(cluster, c
     with pytest.raises(CommandError, match="has changed data"):
         cluster.write("node.call('incr', 'n'); raise TryAgain('busy')")
     assert (cluster.send("get", "n"), cluster.send("ttl", "n")) == ("3", -1)
-    assert caplog.text.count("will fail once the cluster is at level 12") == 3 * 3  # on each node
+    assert caplog.text.count("will fail in a new write") == 3 * 3  # on each node
 
 
-def test_an_error_says_whether_changes_were_kept(tmp_path):
+def test_an_error_says_whether_changes_were_kept(tmp_path, monkeypatch):
     def transfer(node, words):
         node.data["log"].extend(words[1:])
         raise KeyError("bob")
 
+    write_level_11(monkeypatch)
+    monkeypatch.setattr(fake, "LEVEL_MIN", 11)
     with started(tmp_path) as node:
         node.request("rpush", "log", "opened")
         node.worker.handler["transfer"] = [transfer, "we", 0, 0]
@@ -225,15 +227,14 @@ def test_an_error_says_whether_changes_were_kept(tmp_path):
 
 
 def test_the_entry_that_reaches_level_12_separates_what_is_shared():
-    with running_at(11, State=State) as cluster:
+    with running_at_11(State=State) as cluster:
         cluster.write("data['users'] = [{'cart': ['pen']} for _ in range(2000)]")
         cluster.write("user = data['users'][7]; user.update(order=user['cart'], state=State.PAID)")
         user = cluster.node.store.data.live("users")[7]
         assert user["order"] is user["cart"] and user["state"] is State.PAID
         del user
 
-        with patch.object(negotiator, "LEVEL", 12):
-            assert cluster.send("raft.upgrade") == 12
+        rise(cluster)
         cluster.write("data['users'][7]['cart'].clear()")
         expected = "{'cart': [], 'order': ['pen'], 'state': 'paid'}"
         assert cluster.get("repr(data['users'][7])") == expected

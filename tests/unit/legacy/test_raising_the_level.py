@@ -10,7 +10,6 @@ from pyraft_fast._server.upgrades import peers
 from pyraft_fast._server.upgrades.agreement import Program, encode
 from pyraft_fast._store.agreement import AGREE, LEVEL, LEVEL_MIN, NEEDS_RELEASE
 from pyraft_fast._store.databases import COUNT
-from pyraft_fast._store.rules import COMPUTED_WRITES
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 from tests.unit.server.fake_peers import of_three
 
@@ -76,7 +75,7 @@ def test_a_member_with_an_older_release_holds_up_the_rise(tmp_path, monkeypatch)
         announce(node, "3", LEVEL_MIN - 1)
         announce(node, "2", LEVEL)
         stop_waiting_for_reports(node)
-        assert "some nodes (3) run a release before 0.11" in why_no_write(node)
+        assert "some nodes (3) run a release before 0.12" in why_no_write(node)
         announce(node, "3", LEVEL)
         eventually(lambda: client.ask("SET key new") == "OK")
 
@@ -117,8 +116,8 @@ def test_the_pipeline_waits_for_a_level_that_the_sender_has_seen_first(tmp_path:
         eventually(lambda: log.proposals)
 
 
-def test_a_follower_raises_the_level_for_a_leader_of_release_0_11(tmp_path: Path) -> None:
-    log = old_log(COMPUTED_WRITES)
+def test_a_follower_raises_the_level_for_a_leader_of_the_last_release(tmp_path: Path) -> None:
+    log = old_log(LEVEL_MIN - 1)
     log.role = FOLLOWING
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)

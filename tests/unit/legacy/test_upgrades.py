@@ -1,15 +1,12 @@
 """Changes to a program whose data or log are of levels 2 to 4."""
 
-from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
 
-from pyraft_fast import Index, read, write
+from pyraft_fast import Index, write
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._legacy.server.versions import ReplayingVersions
-from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, read_agreement
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.conversion import END
@@ -18,7 +15,6 @@ from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch
 from tests.unit.machines.releases import account, release
 from tests.unit.machines.seats import First, OldSeat, Second
-from tests.unit.server.lone_versions import versions_of
 
 
 def test_an_added_index_does_not_undo_the_log_of_level_2() -> None:
@@ -69,31 +65,3 @@ def test_an_item_that_cannot_be_converted_holds_up_only_itself() -> None:
         run.command("seats.cents", "odd")
     run(lambda m: m.places.__delitem__("odd"))
     assert not run.migrate().lineage.entry.converting
-
-
-@pytest.mark.parametrize(("level", "kept"), [(2, True), (3, 1)])
-def test_redis_clients_keep_their_answers_until_the_upgrade(level: int, kept: Any) -> None:
-    def pair(self: Any) -> tuple[int, bool]:
-        return len(self.t), True
-
-    run = Bench(machine({"t": dict[str, int]}, {"pair": read(pair)}), level=level)
-    run(lambda m: m.t.update(a=1))
-    entries: list[list[Any]] = []
-    owner: Any = SimpleNamespace(
-        write_ahead=lambda words, *_: entries.append(words),
-        propose_agreement=lambda *commands: entries.append(commands[-1]),
-        send_note=None,
-    )
-    versions = versions_of(run.node, owner, ReplayingVersions)
-    versions.announcer.set_current(True)
-    versions.chooser.find_foreign()
-    versions.lead(True, False)
-    run.node.store.agree(read_agreement(entries[0][2]))
-    for entry in entries[1:]:
-        run.versions.apply(run.node, entry)
-    run.node.store.agree(Agreement(LEVEL_MIN))
-    run.migrate()
-    assert repr(run.command("m.pair")) == repr((1, kept))
-    assert repr(run.command("m.pair@1")) == "(1, 1)"
-    run.node.store.agree(Agreement(LEVEL_MIN + 1))
-    assert repr(run.command("m.pair")) == "(1, 1)"

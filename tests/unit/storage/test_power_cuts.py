@@ -16,7 +16,7 @@ from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.opening import open_wal
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
-from pyraft_fast._storage import barrier, names, snapshot
+from pyraft_fast._storage import names, snapshot
 from pyraft_fast._storage.disk import move_files, replace_file
 from pyraft_fast._storage.history import Contents
 from pyraft_fast._storage.leftovers import delete_leftovers
@@ -262,7 +262,6 @@ def test_a_log_is_whole_at_each_step_of_its_renaming() -> None:
 
     def rename(disk: StrictDisk) -> None:
         wal, _ = open_wal(FOLDER, NID, disk=disk, segment_bytes=8192)
-        barrier.put_up(disk, FOLDER, NID)
         wal.rename_segments()
 
     counts = set()
@@ -271,8 +270,6 @@ def test_a_log_is_whole_at_each_step_of_its_renaming() -> None:
         counts.add(renamed := endings.count(".wal"))
         assert endings == [".wal"] * renamed + [".log"] * (len(files) - renamed), "oldest first"
         assert renamed == len(files) or not is_done
-        assert not barrier.restored_fingerprint(FOLDER, NID, disk)
-        assert not renamed or names.restored_nids(disk.listdir(FOLDER)) == [NID]
 
         wal, _ = open_wal(FOLDER, NID, disk=disk, segment_bytes=8192)
         assert wal.ending == (names.WAL if renamed else names.LOG)

@@ -36,7 +36,6 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.groups.interface import ProofState
 from pyraft_fast._store.channels import PATTERN
-from pyraft_fast._store.rules import SCOPED_KEYS
 from pyraft_fast.errors import NoAuth, RaftException, TryAgain, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY
@@ -314,8 +313,6 @@ class Permissions:
         words = list(unwrapped(words))
         spec = self._catalogue.find(words)
         if spec is None or not needs_scope(spec):
-            return ""
-        if spec.write and self._front.host.store.level < SCOPED_KEYS:  # some nodes cannot run it
             return ""
         return scope_signature(user, spec, words)
 

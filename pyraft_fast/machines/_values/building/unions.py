@@ -90,7 +90,7 @@ def _check_mergeable(builder: Builder, hints: list[Any], members: list[Codec]) -
         and Any not in others
         and any(builder.resolve(hint).was_text for hint in others)
     ):
-        raise TypeError("release 0.8 has stored the other alternatives with tags")
+        raise TypeError("a quoted alternative is stored with tags")
 
 
 def _tagged(

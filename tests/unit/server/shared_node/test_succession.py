@@ -1,12 +1,10 @@
 """Which differences between the workers' environments count as a new release."""
 
 import os
-from importlib import import_module
 from types import SimpleNamespace
 
 import pytest
 
-from pyraft_fast._server.shared_node import dedicated_main
 from pyraft_fast._server.shared_node.code_stamp import CodeStamp
 from pyraft_fast._server.shared_node.dedicated import Interpreter, Request
 from pyraft_fast._server.shared_node.succession import Succession
@@ -35,7 +33,3 @@ def test_a_workers_number_is_ignored_whichever_worker_wins_the_lock(sibling_at):
 def test_a_worker_of_the_release_before_does_not_hide_the_next_change(old_at, is_takeover):
     workers = worker(10, FEE="2"), worker(old_at, FEE="1"), worker(60, FEE="3")
     assert changes(*workers, is_takeover=is_takeover) == ["", "the environment variable FEE"]
-
-
-def test_a_worker_of_0_11_finds_the_dedicated_process() -> None:
-    assert import_module("pyraft_fast._server.relay.dedicated_main").main is dedicated_main.main

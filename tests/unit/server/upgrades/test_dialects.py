@@ -1,16 +1,10 @@
 """Earlier releases gave the same source other fingerprints on some Pythons. All are recognized."""
 
-import time
-from types import SimpleNamespace
-from typing import Any
-
 import pytest
 
 from pyraft_fast import Machine, converts, raft, read
-from pyraft_fast._commands.upgrades import MachineOffer
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast._store.agreement import HandlerVersion
-from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.worker.redis_worker import RedisWorker
 from tests.unit.machines.bench import Bench
 
@@ -87,18 +81,5 @@ def test_no_dialect_hides_another_full_source(functions):
     assert functions.find("plain", own.with_full_source(own.full_source + 1)) is None
 
 
-@pytest.mark.parametrize(
-    ("code", "is_same"), [(2510543788, True), (1787439460, True), (1041974999, True), (7, False)]
-)
-def test_a_class_is_shared_with_a_node_of_0_11_on_any_python(code, is_same):
-    bench = Bench(New).migrate()
-    release = bench.lineage.newest
-    assert release.code == 2510543788
-    offers = {
-        nid: {"seats": {2: MachineOffer(announced, True)}}
-        for nid, announced in (("1", release.code), ("2", code))
-    }
-    cluster: Any = SimpleNamespace(machine_offers=lambda: offers, loop=time)
-    context = JobContext(bench.lineage, cluster, bench.versions.executor)
-    assert context.is_shared(release) == is_same
-    assert context.has_mixed_classes() != is_same
+def test_the_code_of_a_class_is_the_one_that_the_last_release_announces():
+    assert Bench(New).migrate().lineage.newest.code == 2510543788

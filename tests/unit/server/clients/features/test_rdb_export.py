@@ -14,6 +14,7 @@ from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._store import codes
 from pyraft_fast._store.types import ExpiringHash, RedisSet
 from pyraft_fast._tools.data.files import copy_file
+from tests.support.level_11 import write_level_11
 from tests.unit.server.fake import FakeLog, running
 
 LEFT_OUT = {"record": {"note": None}, "pair": (1, 2), "empty": {}, "nothing": None, 7: "number"}
@@ -26,8 +27,11 @@ def fill(node, words):
 
 
 @pytest.fixture
-def node(tmp_path):
-    with running(tmp_path, FakeLog()) as node, node.client() as client:
+def node(tmp_path, monkeypatch):
+    write_level_11(monkeypatch)  # later levels refuse keys that are not text
+    log = FakeLog()
+    log.level = 11
+    with running(tmp_path, log) as node, node.client() as client:
         node.worker.handler["fill"] = [fill, "we", 0, 0]
         assert client.ask("FILL") == "OK"
         yield node
