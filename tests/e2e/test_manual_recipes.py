@@ -19,7 +19,7 @@ from pyraft_fast.errors import NoAnswer
 from pyraft_fast.ready import Changed, Config, Queue
 from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, connect, eventually, free_port
 from tests.e2e.command_line import command
-from tests.support.manual import DOCS, blocks
+from tests.support.manual import DOCS, blocks, example
 
 
 @dataclass
@@ -31,6 +31,7 @@ class Order:
 class Shop(Machine):
     is_set_up: bool = False
     sessions: Table[str, str]
+    stock: dict[tuple[str, int], int]
     orders: dict[int, Order]
     by_customer: Index[Order] = Index("orders", "customer", "created")
 
@@ -179,3 +180,18 @@ def test_passwords_are_revoked_again_before_a_restored_node_serves(
                 connect(restored.port, username=user, password="leaked").ping()
         with connect(restored.port, username="shop", password="NEW-PASSWORD") as shop:
             assert shop.ping()
+
+
+def test_redis_py_reaches_the_node_of_its_own_server(node: RaftNode) -> None:
+    names: dict[str, Any] = {"node": node}
+    exec(example("web.md", "from_url"), names)
+    with names["cache"] as cache:
+        cache.set("colour", "red")
+    assert node.call("get", "colour") == "red"
+
+
+def test_the_tools_take_a_composite_key_as_json(node: RaftNode) -> None:
+    _, *words = shlex.split(recipe("machines.md", "state shop stock"))
+    assert command("repair", "set", *words[1:], 42, "-a", node.addr, "--yes")[0] == 0
+    status, shown = command(*words, "-a", node.addr)
+    assert status == 0 and f"{words[-1]}: 42" in shown
