@@ -13,6 +13,7 @@ Running commands
 - `_programs`: the machines and handlers under test
 - `_replica`: the inside of one node, which holds the data and applies the log
 - `_nodes`, `_replies`: that node and its futures, as the program sees them
+- `_redis_port`: a real port for Redis clients, which opens when a test asks for it
 - `_callbacks`: the program's `on_leader` and the like, which run in threads while the test waits
 - `_consensus`, `_entries`: one shared log and a chosen leader, in place of Raft
 - `_timeline`: the event loop of all nodes, with a simulated clock

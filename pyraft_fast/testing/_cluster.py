@@ -28,7 +28,7 @@ import threading
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._calling.snapshots import machines_over, read_stores
@@ -36,6 +36,7 @@ from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.pins import mark_as_text
 from pyraft_fast._native import _entry
+from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry
 from pyraft_fast._server.memory.limit import Memory
 from pyraft_fast._server.process.service import NodeService
@@ -65,6 +66,7 @@ from pyraft_fast.testing._history import History
 from pyraft_fast.testing._importer import stop_script
 from pyraft_fast.testing._nodes import become, handlers_of, stand_in
 from pyraft_fast.testing._programs import NotFound, ProgramCode, check_machine
+from pyraft_fast.testing._redis_port import HOST, RedisPort
 from pyraft_fast.testing._replay import replay_log
 from pyraft_fast.testing._replica import InProcessReplica
 from pyraft_fast.testing._replies import Reply, as_received, warn_if_unsendable
@@ -73,6 +75,7 @@ from pyraft_fast.testing._timeline import BEGINNING, Timeline
 
 # The timers of these classes repeat forever, so the timeline must not count them as pending work.
 POLLERS: Final = (ApplyStall, Expiry, Memory, NodeService, Readiness)
+ANSWER_SECONDS_MAX: Final = 10  # that the clock advances for a client; a refusal takes less
 NOT_COMPARED_TEXT: Final = (
     "so its commands were not run in another process, which would reveal a dependence on the "
     "order of a set or on a variable"
@@ -81,6 +84,12 @@ NOT_COMPARED_TEXT: Final = (
 
 class NotCompared(UserWarning):
     """Part of the comparison was skipped; the message says why."""
+
+
+class RedisClient(Protocol):
+    """A `redis.Redis` or a `redis.asyncio.Redis`."""
+
+    connection_pool: Any
 
 
 class Cluster:
@@ -115,6 +124,7 @@ class Cluster:
         self._program = ProgramCode(self._is_used)
         self._folder: tempfile.TemporaryDirectory[str] | None = None
         self._snapshot = Checkpoint()  # the newest
+        self._port: RedisPort | None = None  # once the test has asked for it
 
         # The node objects that the test has got hold of, with their numbers. A restart builds new
         # nodes, and points these objects at them.
@@ -216,14 +226,35 @@ class Cluster:
         self._exposed_nodes[self.leader.node] = self.leader.number
         return self.leader.node
 
-    def replace(self, node: RaftNode) -> None:
+    @property
+    def url(self) -> str:
+        """The address of node 1 for Redis clients, as in `redis.from_url(cluster.url)`."""
+        return f"redis://{HOST}:{self._open_port().number}"
+
+    def _open_port(self) -> RedisPort:
+        with self._lock:
+            if self._port is None:
+                self._port = RedisPort(self)
+            return self._port
+
+    def replace(self, node: RaftNode | RedisClient) -> None:
         """Turn a program's own node into node 1 of this cluster, until the cluster is closed.
 
         The cluster gets its machines and handlers. The object stays the same, so it does not matter
         where the program has imported it, or which of its commands are bound to routes.
 
         Its callbacks stay its own. They run for node 1's events, from `start` until `shutdown`.
+
+        Given a program's client of redis-py, blocking or for asyncio, this connects it to `url`.
         """
+        if not isinstance(node, RaftNode):
+            if not hasattr(node, "connection_pool"):
+                raise TypeError(
+                    f"replace takes a node or a Redis of redis-py, not a {type(node).__name__}; "
+                    "give any other client cluster.url"
+                )
+            self._restores.append(self._open_port().redirect(node))
+            return
         with self._lock:
             for kind in node.machines:
                 self._program.add(kind)
@@ -381,6 +412,8 @@ class Cluster:
 
     def _stop_nodes(self) -> None:
         """Stop all replicas for a restart, and run the callbacks of their shutdown."""
+        if self._port is not None:
+            self._port.disconnect_all()
         for old in self._replicas:
             # A loop that a callback has started must end, since it will be started again. Other
             # loops belong to the test, and outlive a restart.
@@ -429,6 +462,27 @@ class Cluster:
     def records(self) -> list[bytes]:
         """The entries of the log."""
         return self._group.entries.records
+
+    # The `PortOwner` protocol
+
+    def new_connection(self) -> Connection:
+        """Return a connection to node 1."""
+        return self._replicas[0].new_connection()
+
+    def run_until(self, action: Callable[[], object], is_done: Callable[[], bool]) -> None:
+        """Run `action` in the loop, and advance the clock until `is_done` or for a few seconds."""
+        with self._lock:
+            self.settle()
+            self._timeline.call_soon(action)
+            self._settle()
+            until = self._timeline.seconds + ANSWER_SECONDS_MAX
+            while not is_done() and self._step(until):
+                continue
+
+    def advance_to(self, seconds: float) -> None:
+        """Advance the clock to this time of the timeline, unless it is later already."""
+        with self._lock:
+            self.pass_time(max(0, seconds - self._timeline.seconds) + ENTRY_SECONDS)
 
     # The `InProcessOwner` protocol
 
@@ -530,6 +584,8 @@ class Cluster:
 
         Raises Differs, an AssertionError. The fixture does this after each test.
         """
+        if self._port is not None and self._port.errors:
+            raise self._port.errors.pop(0)
         with self._lock:
             self._set_cut(set())
             self._replay()
@@ -580,6 +636,8 @@ class Cluster:
     def close(self) -> None:
         """Stop the nodes, end other threads' waits, restore replaced nodes, remove snapshots."""
         with self._lock:
+            if self._port is not None:
+                self._port.close()
             for replica in self._replicas:
                 replica.node.shutdown()
                 replica.waits.end_all(ClusterDown("the test cluster was closed"))

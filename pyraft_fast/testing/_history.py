@@ -27,6 +27,7 @@ from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 from pyraft_fast.testing._breakpoints import skipping_breakpoints
 
 ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr; it differs in every run
+COUNTING_SUBSCRIBERS: Final = ("publish", "spublish")  # each node answers with its own
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
 
 
@@ -139,9 +140,8 @@ class Recorder:
             else:
                 answer = self._run(command, node, words)
 
-            result = CommandResult(
-                command.name, comparable_answer(answer), *self._inspect(key_recorder)
-            )
+            compared = b"" if command.name in COUNTING_SUBSCRIBERS else comparable_answer(answer)
+            result = CommandResult(command.name, compared, *self._inspect(key_recorder))
             self._history.record(self.number, self._where, [unpinned(words[0]), *words[1:]], result)
             self.number += 1
             return answer

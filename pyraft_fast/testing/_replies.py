@@ -50,6 +50,15 @@ def warn_if_unsendable(command: object, answer: object) -> None:
         )
 
 
+def blocked_until(waiter: object) -> float | None:
+    """When a command's wait for a change times out, or None unless this is a blocked `Waiter`."""
+    # Its `wait` is set once the command has found nothing, and `is_trying` while the command is
+    # running again. The timeout counts from `born`, when the command arrived.
+    if not isinstance(waiter, Waiter) or waiter.wait is None or waiter.is_trying:
+        return None
+    return math.inf if waiter.wait.seconds is None else waiter.born + waiter.wait.seconds
+
+
 class SimulatedTime(Protocol):
     """The part of a cluster that a reply uses."""
 
@@ -103,12 +112,7 @@ class Reply(PendingRead):
         source: Future = self
         while source._source is not None:
             source = source._source
-
-        # Its `wait` is set once the command has found nothing, and `is_trying` while the command is
-        # running again. The timeout counts from `born`, when the command arrived.
-        if not isinstance(source, Waiter) or source.wait is None or source.is_trying:
-            return None
-        return math.inf if source.wait.seconds is None else source.born + source.wait.seconds
+        return blocked_until(source)
 
     def done(self) -> bool:
         """Whether the answer is there.

@@ -296,10 +296,14 @@ class NodeService:
                 self._listener,
                 self._others,
                 make_port=self.system.make_client_port,
-                make_connection=partial(Connection, self.front, self._permissions, self._watching),
+                make_connection=self.new_connection,
             )
         except ConfigError as error:  # a file has changed since the node began to start
             self.state.fail(str(error), 1)
+
+    def new_connection(self) -> Connection:
+        """Return the state for a client that is about to connect."""
+        return Connection(self.front, self._permissions, self._watching)
 
     def _open_while_loading(self) -> None:
         """Accept clients during a long first load, so that they get LOADING.

@@ -16,7 +16,7 @@ assert Cluster and fuzz  # import them once, not in each nested pytest run
 
 
 (ORDERS, *_) = blocks("machines.md", "python")
-FIRST, FAULTS, CALLBACK, BILLING, BILL, SEQUENCES = blocks("testing.md", "python")
+FIRST, FAULTS, SESSION, CALLBACK, BILLING, BILL, SEQUENCES = blocks("testing.md", "python")
 DIFFERS, SHORTEST = blocks("testing.md", "text")
 
 
@@ -42,6 +42,13 @@ def test_the_example_of_a_callback_passes() -> None:
     exec(CALLBACK, names)
     with Cluster() as cluster:
         names["test_on_leader_runs_on_the_new_leader"](cluster)
+
+
+def test_the_example_of_a_session_passes(cluster) -> None:
+    names: dict[str, Any] = {}
+    exec(SESSION, names)
+    names["test_a_session_expires"](cluster)
+    assert cluster.now.hour == 1
 
 
 class Likes(Machine):
