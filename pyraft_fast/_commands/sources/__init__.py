@@ -35,7 +35,11 @@ A second, narrower search finds the code that surely runs, so that a program can
     unbound_methods.py    finds changes such as `list.append(jobs, 1)`, which cannot be undone
     determinism.py        the mistakes of write handlers, such as `time.time()`
     machine_flow.py       the same question for a machine, whose data are its fields
+    lasting.py            traces an expression back to an object that outlasts the command
+    counters.py           finds the draws from a counter, such as `next(IDS)`
+    caller_state.py       finds the reads of context variables and of a thread's values
     machine_mistakes.py   the mistakes of machines, such as ids from a global counter
+    indexed_properties.py the mistakes of a property that an index sorts by
     overrules.py          reads the comment `# raft: allow`, which overrules this search
 
 In this package, a variable called `node` is a node of a syntax tree, and a `Place` is such a node

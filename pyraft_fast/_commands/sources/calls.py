@@ -8,6 +8,7 @@ if the source shows where that leads:
     Order(item)                         `__new__`, `__init__` and `__post_init__`
     self.fee(), SHOP.fee(), node.fee()  a method or property, if the object's class can be seen
     super().fee(), partial(fee, 3)()    the function behind it
+    make_fee(3)(), Fee(3)()             the closure that it returns, or the class's `__call__`
     STEPS[name](), STEPS.get(name)()    each function in a table
     sorted(orders, key=fee)             a function that a library calls at once
     retry(lambda: fee(order))           a function that is passed to one of the program's
@@ -135,7 +136,7 @@ class Reached:
             found: list[Meaning] = []
             if given.get(name) in call[0].parents:
                 found = self.meanings(call[0], given[name])
-            elif not (name in given or _is_spread(whole)):
+            elif not (name in given or is_spread(whole)):
                 default = default_of(definition, name)
                 found = self.meanings(module, default) if default else []
             known = self._passed.setdefault(Variable(module, definition, name), [])
@@ -180,6 +181,9 @@ class Reached:
         if entries := self._table_entries(module, node):
             return [found for entry in entries for found in self.meanings(*entry, depth + 1)]
 
+        if isinstance(node, ast.Call):
+            return self._made_by(module, node, depth)
+
         found: list[Meaning] = []
         for target in self._names.resolve(module, node):
             if isinstance(target, str):
@@ -198,6 +202,25 @@ class Reached:
             if isinstance(node.value, ast.Name) and node.value.id == "node":
                 members = self._names.node_members(node.attr)
                 found += [member for member in members if isinstance(member[1], FUNCTIONS)]
+        return found
+
+    def _made_by(self, module: SourceModule, call: ast.Call, depth: int) -> list[Meaning]:
+        """The closure that a call such as `make_counter()` returns, or its object's `__call__`."""
+        found: list[Meaning] = []
+        for meaning in self.meanings(module, call.func, depth + 1):
+            if isinstance(meaning, str):
+                continue
+            holder, maker = meaning
+            if isinstance(maker, ast.ClassDef):
+                found += self._members(meaning, "__call__")
+                continue
+            for node in _body_of(maker):
+                match node:
+                    case ast.Return(ast.Lambda() as inner):
+                        found.append((holder, inner))
+                    case ast.Return(ast.Name(name)):
+                        bindings = holder.bindings.get((maker, name), ())
+                        found += [(holder, one) for one in bindings if isinstance(one, FUNCTIONS)]
         return found
 
     def _table_entries(self, module: SourceModule, node: ast.AST) -> list[Place]:
@@ -235,7 +258,7 @@ class Reached:
         Each comes with its factory.
         """
         whole = self.whole_call(module, call)
-        for meaning in () if _is_spread(whole) else self.meanings(module, call.func):
+        for meaning in () if is_spread(whole) else self.meanings(module, call.func):
             if not isinstance(meaning, str):
                 yield from factories_left_to([*self.lineage(meaning)], whole)
 
@@ -383,7 +406,7 @@ def _value_of(argument: ast.AST) -> ast.AST:
     return argument.value if isinstance(argument, ast.keyword) else argument
 
 
-def _is_spread(call: ast.Call) -> bool:
+def is_spread(call: ast.Call) -> bool:
     """Whether a call has `*args` or `**kwargs`."""
     has_mapping = any(keyword.arg is None for keyword in call.keywords)
     return has_mapping or any(isinstance(one, ast.Starred) for one in call.args)

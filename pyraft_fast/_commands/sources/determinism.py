@@ -162,6 +162,11 @@ def _mistakes_with_lists(
     yield from ((UNBOUND_METHOD, place) for place in unbound_methods(names, reached, aliases))
 
 
+def changing_values(names: Names, reached: Reached) -> Iterator[tuple[Mistake, Place]]:
+    """The places at which the result of any function depends on a clock or on chance."""
+    return _Search(names, reached).draws(is_any_clock_refused=True)
+
+
 def described(mistakes: Iterable[tuple[Mistake, Place]]) -> tuple[str, ...]:
     """A text for each mistake that no comment overrules. It follows the name of its command."""
     texts = (
@@ -186,20 +191,25 @@ class _Search:
         yield from ((VARIABLE, place) for place in leftovers.counters())
         yield from _mistakes_with_lists(self._names, self._reached, self._flow.aliases)
         for module, node in self._reached.nodes:
-            if self._assigns_lasting_variable(module, node):
-                if not self._flow.is_in_logger(module, node):
-                    yield VARIABLE, (module, module.statement(node))
-            elif isinstance(node, ast.Call):
-                meanings = self._reached.meanings(module, node.func)
-                if any(one in STOPWATCHES for one in meanings) and self._flow.is_stored(
-                    module, node
-                ):
-                    yield CLOCK, (module, node)
-                for mistake, place in self._draws(module, node):
-                    name = getattr(node.func, "attr", getattr(node.func, "id", ""))
-                    matters = name in CHANGING_DRAWS or self._flow.matters(module, node)
-                    if matters and not self._flow.is_unused_default(module, node):
-                        yield mistake, place
+            is_assigned = self._assigns_lasting_variable(module, node)
+            if is_assigned and not self._flow.is_in_logger(module, node):
+                yield VARIABLE, (module, module.statement(node))
+        yield from self.draws(is_any_clock_refused=False)
+
+    def draws(self, *, is_any_clock_refused: bool) -> Iterator[tuple[Mistake, Place]]:
+        """The values from a clock or from chance that matter."""
+        is_misused = self._flow.matters if is_any_clock_refused else self._flow.is_stored
+        for module, node in self._reached.nodes:
+            if not isinstance(node, ast.Call):
+                continue
+            meanings = self._reached.meanings(module, node.func)
+            if any(one in STOPWATCHES for one in meanings) and is_misused(module, node):
+                yield CLOCK, (module, node)
+            for mistake, place in self._draws(module, node):
+                name = getattr(node.func, "attr", getattr(node.func, "id", ""))
+                matters = name in CHANGING_DRAWS or self._flow.matters(module, node)
+                if matters and not self._flow.is_unused_default(module, node):
+                    yield mistake, place
 
     def _assigns_lasting_variable(self, module: SourceModule, node: ast.AST) -> bool:
         """Whether this assigns to a global, or to a variable of the handler's factory."""

@@ -26,9 +26,18 @@ def factories_left_to(lineage: list[Place], call: ast.Call) -> Iterator[tuple[Pl
     given = [name for name, (_, is_positional) in fields.items() if is_positional][: len(call.args)]
     given += [str(keyword.arg) for keyword in call.keywords]
     for name, (place, _) in fields.items():
-        for keyword in getattr(getattr(place[1], "value", None), "keywords", ()):
-            if name not in given and keyword.arg in ("default_factory", "factory"):
-                yield place, keyword.value
+        if name not in given:
+            yield from ((place, factory) for factory in _factories_in(place[1]))
+
+
+def _factories_in(field: ast.AST) -> Iterator[ast.expr]:
+    """pydantic also takes a factory inside `Annotated`, and attrs one inside `Factory`."""
+    for node in ast.walk(field):
+        match node:
+            case ast.keyword("default_factory" | "factory", factory):
+                yield factory
+            case ast.Call(ast.Name("Factory") | ast.Attribute(_, "Factory"), [factory, *_]):
+                yield factory
 
 
 def _says(call: ast.AST | None, option: str, value: bool) -> bool:

@@ -2,22 +2,27 @@
 
     id = next(COUNTER)                  a counter outside the fields, which a restart resets
     order.owner = current_user.get()    a context variable, of which a command sees the default
+    order.owner = LOCAL.user            the same for a value of the caller's thread
     self.timers.after(5)                a timer without its write
 
 One node runs a machine's write, so it may use the clock, caches and metrics. A counter is a mistake
 only if a write stores or returns its value.
+
+A default factory counts as code of the write that leaves its field out. If the source does not show
+which fields are left out, as for an argument or in `Order.model_validate(data)`, all may be.
 """
 
 import ast
-import itertools
-import sys
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
-from contextvars import ContextVar
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.sources.calls import ALIASES_MAX, CALLABLES, Reached
+from pyraft_fast._commands.sources.caller_state import CallerState
+from pyraft_fast._commands.sources.calls import ALIASES_MAX, CALLABLES, Reached, is_spread
+from pyraft_fast._commands.sources.counters import Counters
 from pyraft_fast._commands.sources.determinism import Mistake, described
+from pyraft_fast._commands.sources.fields import factories_left_to
 from pyraft_fast._commands.sources.handlers import code_of, names_for
+from pyraft_fast._commands.sources.lasting import LastingObjects
 from pyraft_fast._commands.sources.machine_flow import MachineFlow
 from pyraft_fast._commands.sources.modules import Place, SourceModule, Variable
 from pyraft_fast._commands.sources.names import Names
@@ -31,11 +36,17 @@ CONTEXT: Final = Mistake(
     "reads a context variable, and would get its default instead of the caller's value",
     "Let the caller pass the value as an argument",
 )
+THREAD: Final = Mistake(
+    "reads a value of its thread, which is not the caller's",
+    "Let the caller pass the value as an argument",
+)
 NO_TIMER: Final = Mistake(
     "sets no timer", "Call a write on the result, as in self.timers.after(5).release(id)"
 )
-# The classes of libraries whose objects we look for
-CLASSES: Final = {"itertools.count": itertools.count, "contextvars.ContextVar": ContextVar}
+# These get a record's class, and make no record.
+INSPECTING: Final = ("cast", "fields", "isinstance", "issubclass")
+FACTORIES_MAX: Final = 4  # in a row, since a factory may make a record of its own class
+ALL_LEFT_OUT: Final = ast.Call(ast.Name("record"), [], [])
 
 
 class MachineCode(NamedTuple):
@@ -46,6 +57,11 @@ class MachineCode(NamedTuple):
     reads: list[Callable[..., object]]
     constants: Mapping[str, object]  # the attributes of the class that are no fields
     timers: Collection[str]  # the attributes that are timers
+    # The classes of the records in the arguments of writes, and in those of reads
+    written: Collection[type] = ()
+    asked: Collection[type] = ()
+    # For the class of each record in the state, those of the records inside it
+    inner_classes: Mapping[type, Collection[type]] = frozendict()
 
 
 def mistakes_in_commands(code: MachineCode) -> tuple[str, ...]:
@@ -54,31 +70,37 @@ def mistakes_in_commands(code: MachineCode) -> tuple[str, ...]:
     # A class that `type()` has made has no source, but its bases may have.
     owners = next(filter(None, (code_of(names, base)[1] for base in code.kind.__mro__)), ())
 
-    def mistakes(commands: list[Callable[..., object]]) -> Iterator[tuple[Mistake, Place]]:
+    def mistakes(
+        commands: list[Callable[..., object]], given: Collection[type]
+    ) -> Iterator[tuple[Mistake, Place]]:
         functions = [place for command in commands for place in code_of(names, command)[0]]
-        return _Search(names, code, functions, owners).mistakes()
+        search = _Search(names, code, Reached(names, functions, owners))
+        yield from search.mistakes()
+        for kind in given:
+            yield from search.mistakes_of_class(kind)
 
     # A read stores nothing, so it may answer with a count of its own calls.
-    of_reads = (found for found in mistakes(code.reads) if found[0] is not COUNTER)
-    return described([*mistakes(code.writes), *of_reads])
+    of_reads = (found for found in mistakes(code.reads, code.asked) if found[0] is not COUNTER)
+    return described([*mistakes(code.writes, code.written), *of_reads])
+
+
+def unreliable_values(names: Names, reached: Reached) -> Iterator[tuple[Mistake, Place]]:
+    """The counters and the callers' values on which the result of any function depends."""
+    return _Search(names, MachineCode(object, [], [], {}, ()), reached).mistakes()
 
 
 class _Search:
-    def __init__(
-        self,
-        names: Names,
-        code: MachineCode,
-        functions: list[Place],
-        owners: Iterable[Place],
-        depth: int = 0,
-    ) -> None:
+    def __init__(self, names: Names, code: MachineCode, reached: Reached, depth: int = 0) -> None:
         self._depth = depth  # of the default factories that lead to these functions
         self._names = names
         self._code = code
-        self._reached = Reached(names, functions, owners)
+        self._reached = reached
+        self._objects = LastingObjects(names, reached, code.constants)
+        self._counters = Counters(reached, self._objects)
+        self._caller = CallerState(names, reached, self._objects)
         # A count may decide when to flush a cache, but the current user must decide nothing.
-        self._counts = MachineFlow(names, self._reached, code.constants, follows_tests=False)
-        self._contexts = MachineFlow(names, self._reached, code.constants, follows_tests=True)
+        self._counts = MachineFlow(names, reached, code.constants, follows_tests=False)
+        self._contexts = MachineFlow(names, reached, code.constants, follows_tests=True)
 
     def mistakes(self) -> Iterator[tuple[Mistake, Place]]:
         for module, node in self._reached.nodes:
@@ -87,9 +109,9 @@ class _Search:
                     yield NO_TIMER, (module, node)
                 case ast.AugAssign() | ast.Assign() if self._counts_for_data(module, node):
                     yield COUNTER, (module, node)
-                case ast.Call():
-                    for mistake, place in self._mistakes_of_call(module, node):
-                        flow = self._contexts if mistake is CONTEXT else self._counts
+                case ast.expr():
+                    for mistake, place in self._mistakes_of_value(module, node):
+                        flow = self._counts if mistake is COUNTER else self._contexts
                         if flow.matters(module, node) and not flow.is_unused_default(module, node):
                             yield mistake, place
 
@@ -100,56 +122,67 @@ class _Search:
                 return name in self._code.timers and self._reached.is_owner(module, holder)
         return False
 
-    # Objects of libraries
+    def _mistakes_of_value(
+        self, module: SourceModule, node: ast.expr
+    ) -> Iterator[tuple[Mistake, Place]]:
+        if self._caller.reads_thread(module, node):
+            yield THREAD, (module, node)
+        if isinstance(node, ast.Call):
+            if mistake := self._mistake_of_call(module, node.func, node.args):
+                yield mistake, (module, node)
+            yield from self._mistakes_of_records(module, node)
 
-    def _mistakes_of_call(
+    def _mistake_of_call(
+        self, module: SourceModule, callee: ast.AST, arguments: list[ast.expr]
+    ) -> Mistake | None:
+        if self._counters.is_drawn_by(module, callee, arguments):
+            return COUNTER
+        return CONTEXT if self._caller.reads_context(module, callee) else None
+
+    # Default factories
+
+    def _mistakes_of_records(
         self, module: SourceModule, call: ast.Call
     ) -> Iterator[tuple[Mistake, Place]]:
-        match call:
-            case ast.Call(ast.Name("next"), [counter, *_]):
-                mistake = self._mistake_of_method(module, counter, "__next__")
-            case ast.Call(ast.Attribute(holder, name)):
-                mistake = self._mistake_of_method(module, holder, name)
-            case _:
-                mistake = None
-        if mistake:
-            yield mistake, (module, call)
-        for field, factory in self._reached.default_factories(module, call):
-            for mistake in self._mistakes_of_factory(field[0], factory):
+        """The mistakes in the factories that a call may run."""
+        yield from self._mistakes_of_factories(self._reached.default_factories(module, call))
+        if is_spread(call) or getattr(call.func, "id", "") == "cls":
+            named = ast.Call(call.func, [] if is_spread(call) else call.args, call.keywords)
+            for kind in self._reached.classes_of(module, call):
+                lineage = [*self._reached.lineage(kind)]
+                yield from self._mistakes_of_factories(factories_left_to(lineage, named))
+
+        # A library builds the record in `Order.model_validate(data)` or `convert(data, Order)`.
+        name = getattr(call.func, "attr", getattr(call.func, "id", ""))
+        given = [*call.args, *(keyword.value for keyword in call.keywords)]
+        if isinstance(call.func, ast.Attribute) and name.startswith("model_"):
+            given = [call.func.value]
+        for argument in () if name in INSPECTING else given:
+            objects: list[Any] = self._objects.objects(module, argument)
+            for kind in objects:
+                if issubclass(type(kind), type):
+                    for inner in self._code.inner_classes.get(kind, [kind]):
+                        yield from self.mistakes_of_class(inner)
+
+    def mistakes_of_class(self, kind: type) -> Iterator[tuple[Mistake, Place]]:
+        """The mistakes in all the factories of a record's class."""
+        for place in code_of(self._names, kind)[1]:
+            lineage = [*self._reached.lineage(place)]
+            yield from self._mistakes_of_factories(factories_left_to(lineage, ALL_LEFT_OUT))
+
+    def _mistakes_of_factories(
+        self, factories: Iterable[tuple[Place, ast.expr]]
+    ) -> Iterator[tuple[Mistake, Place]]:
+        for field, factory in factories:
+            if mistake := self._mistake_of_call(field[0], factory, []):
                 yield mistake, field
-
-    def _mistakes_of_factory(self, module: SourceModule, factory: ast.AST) -> Iterator[Mistake]:
-        if isinstance(factory, ast.Attribute):  # `default_factory=current_user.get`
-            yield from filter(None, [self._mistake_of_method(module, factory.value, factory.attr)])
-        if self._depth >= ALIASES_MAX:  # a factory may make a record of its own class
-            return
-        for meaning in self._reached.meanings(module, factory):
-            if not isinstance(meaning, str) and isinstance(meaning[1], CALLABLES):
-                search = _Search(self._names, self._code, [meaning], [], self._depth + 1)
-                yield from (mistake for mistake, _ in search.mistakes())
-
-    def _mistake_of_method(
-        self, module: SourceModule, holder: ast.AST, method: str
-    ) -> Mistake | None:
-        if method == "__next__" and self._holds(module, holder, "itertools.count"):
-            return COUNTER
-        if method == "get" and self._holds(module, holder, "contextvars.ContextVar"):
-            # A command sees the values that it has set itself.
-            setter = f"{ast.unparse(holder)}.set"
-            calls = (node for _, node in self._reached.nodes if isinstance(node, ast.Call))
-            return None if any(ast.unparse(call.func) == setter for call in calls) else CONTEXT
-        return None
-
-    def _holds(self, module: SourceModule, node: ast.AST, class_name: str) -> bool:
-        """Whether an expression stands for an object of this class that outlasts the command.
-
-        We look at the object itself if we can, since a library may have made it.
-        """
-        objects = [_object_of(target) for target in self._names.resolve(module, node)]
-        if isinstance(node, ast.Attribute) and self._is_machine(module, node.value):
-            objects.append(self._code.constants.get(node.attr))
-        is_seen = any(type(one) is CLASSES[class_name] for one in objects)
-        return is_seen or self._reached.lasting_class(module, node) == class_name
+            if self._depth >= FACTORIES_MAX:
+                continue
+            for meaning in self._reached.meanings(field[0], factory):
+                if not isinstance(meaning, str) and isinstance(meaning[1], CALLABLES):
+                    reached = Reached(self._names, [meaning], [])
+                    search = _Search(self._names, self._code, reached, self._depth + 1)
+                    yield from ((mistake, field) for mistake, _ in search.mistakes())
 
     # Variables that count
 
@@ -216,8 +249,13 @@ class _Search:
         """Whether a method is called on a lasting object, as in `IDS.take()`."""
         if depth >= ALIASES_MAX:
             return False
+        if self._depth and method in self._reached.entries:  # `default_factory=IDS.take`
+            return True
         for module, call in self._reached.calls.get(method, ()):
             match call:
+                case ast.Call(ast.Name() as holder) if getattr(method, "name", "") == "__call__":
+                    if self._lasting(module, holder) is not None:
+                        return True
                 case ast.Call(ast.Attribute(ast.Name("self"))):
                     caller = next(module.scopes(call))
                     if caller is not method and self._has_lasting_self(caller, depth + 1):
@@ -232,21 +270,6 @@ class _Search:
         match node:
             case ast.Call(ast.Name("type"), [inner]) | ast.Attribute(inner, "__class__"):
                 node = inner
-        objects = map(_object_of, self._names.resolve(module, node))
+        objects = self._objects.objects(module, node)
         is_named = any(one is base for one in objects for base in self._code.kind.__mro__)
         return is_named or self._reached.is_owner(module, node)
-
-
-def _object_of(target: Variable | SourceModule | str) -> object:
-    """The value of a global variable, or None. Looking at it runs none of the program's code."""
-    if isinstance(target, str):
-        module, _, name = target.rpartition(".")
-    elif isinstance(target, Variable) and target.scope is target.module.tree:
-        module, name = target.module.name, target.name
-    else:
-        return None
-    # An ordinary look at a lazy module would import it.
-    found = sys.modules.get(module)
-    return (
-        object.__getattribute__(found, "__dict__").get(name) if type(found) is type(sys) else None
-    )

@@ -6,7 +6,7 @@ the path, a codec's `infos` are msgspec's descriptions of the types that it allo
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
@@ -52,6 +52,7 @@ class Column:
     def __init__(self, codec: Codec, title: str, field: str) -> None:
         self.path = tuple(field.split(".")) if field else ()
         self.has_property = False
+        self.getters: list[Callable[..., object]] = []  # of the properties on the path
 
         # In a union, all alternatives that have the field must agree on its kind.
         leaves = [*self._leaves(codec, 0, None)]
@@ -105,6 +106,7 @@ class Column:
                 if inner is None and (computed := property_type(member.cls, self.path[at])):
                     inner = computed.codec
                     self.has_property = True
+                    self.getters.append(getattr(member.cls, self.path[at]).fget)
                 if inner is not None:
                     yield from self._leaves(inner, at + 1, list_depth)
 

@@ -1,8 +1,8 @@
 """Lets an index sort by a property of a record, such as an order's computed `total`.
 
 A property is the program's code, and every node runs it while it applies the log. It must depend on
-the item alone, or the nodes' indexes would differ; we do not check that. A result must fit the
-property's return type, except that None is always accepted.
+the item alone, or the nodes' indexes would differ. The start searches its source for the usual
+mistakes. A result must fit the property's return type, except that None is always accepted.
 
 A failing property must not stop the log, so here it only leaves its item out of the index.
 `Indexer.check` refuses a write that would introduce such a failure, and `Indexer.check_failures` a

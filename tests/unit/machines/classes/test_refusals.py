@@ -20,11 +20,13 @@ from tests.e2e.cluster import free_port
 from tests.unit.machines.bench import Bench, machine
 
 PROGRAM = """
-import contextvars, functools, itertools, logging, time
+import contextvars, functools, itertools, logging, threading, time, uuid
+import attrs, msgspec, pydantic, werkzeug.local
+from collections import defaultdict
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from types import SimpleNamespace
-from typing import ClassVar
+from typing import Annotated, ClassVar
 from unittest.mock import MagicMock
 from pyraft_fast import Machine, Timers, read, write
 import shop_helpers as helpers
@@ -66,6 +68,8 @@ class Sequence:
         self.last = 0
     def take(self):
         return self.advance()
+    def __call__(self):
+        return self.advance()
     def advance(self):
         self.last += 1
         return self.last
@@ -79,6 +83,58 @@ class Cache:
             self.items.clear()
         return self.items.setdefault(key, key.upper())
 
+class PerThread(threading.local):
+    tenant = "public"
+    size = 10
+    def __init__(self):
+        self.buffer = []
+    def current(self):
+        return self.tenant
+
+def numbers():
+    number = 0
+    while True:
+        number += 1
+        yield number
+
+def tokens():
+    while True:
+        yield uuid.uuid4()
+
+def make_counter():
+    last = 0
+    def take():
+        nonlocal last
+        last += 1
+        return last
+    return take
+
+def draw(ids):
+    return next(ids)
+
+def connection():
+    if not hasattr(LOCAL, "connection"):
+        LOCAL.connection = MagicMock()
+    return LOCAL.connection
+
+def language():
+    if not hasattr(LOCAL, "language"):
+        LOCAL.language = "en"
+    return LOCAL.language
+
+def middleware(request):
+    LOCAL.user = REQUEST.user = request.user
+    LOCAL.language = request.language
+    PER_THREAD.tenant = USERS[threading.get_ident()] = request.user
+
+LOCAL, REQUEST = threading.local(), werkzeug.local.Local()
+PER_THREAD = PerThread()
+USERS = {{}}
+BUFFERS = {{}}
+BY_TENANT = defaultdict(itertools.count)
+TOKENS = tokens()
+next_id = itertools.count(1).__next__
+take_id = make_counter()
 SEQUENCE = Sequence()
 NAMES = Cache()
 
@@ -90,6 +146,8 @@ class Order:
     def visit(self):
         self.visits += 1
         return self.visits
+
+{record}
 
 class Base(Machine):
     sold: int = 0
@@ -119,7 +177,7 @@ class Shop(Base):
         return STATISTICS["calls"] + STATISTICS["reads"] + last_id + self.calls
 
     @{kind}
-    def run(self, name: str):
+    def run(self, name: {argument}):
 {body}
 """
 HELPERS = """
@@ -128,6 +186,7 @@ user = ContextVar("user")
 total = 0
 """
 COUNTER, CONTEXT, NO_TIMER = "uses a counter", "reads a context variable", "sets no timer"
+THREAD = "reads a value of its thread"
 REFUSED = {
     "id = next(IDS)\nself.notes[id] = name": COUNTER,
     "self.last = next(IDS)": COUNTER,
@@ -150,6 +209,24 @@ REFUSED = {
     "self.orders[1] = Order(1)": CONTEXT,
     "if tenant.get() != name:\n    return\nself.last = 1": CONTEXT,
     "self.notes.update(fields())": CONTEXT,
+    "return next_id()": COUNTER,
+    "return take_id()": COUNTER,
+    "return SEQUENCE()": COUNTER,
+    "return draw(IDS)": COUNTER,
+    "return next(BY_TENANT[name])": COUNTER,
+    "self.notes[LOCAL.user] = name": THREAD,
+    "return self.notes.get(getattr(LOCAL, 'user', 'public'))": THREAD,
+    "if hasattr(LOCAL, 'user'):\n    self.last = 1": THREAD,
+    "return vars(LOCAL).get('user'), LOCAL.__dict__": THREAD,
+    "state = LOCAL\nreturn state.user": THREAD,
+    "return language()": THREAD,
+    "return PER_THREAD.tenant": THREAD,
+    "return PER_THREAD.current()": THREAD,
+    "return getattr(REQUEST, 'user', None)": THREAD,
+    "return USERS.get(threading.get_ident())": THREAD,
+    "self.notes[name] = threading.current_thread().name": THREAD,
+    "self.last = threading.get_ident()": THREAD,
+    "me = threading.get_ident()\nself.last = me": THREAD,
     "self.timers.after(5)": NO_TIMER,
     "self.timers.at(self.now, key=name).ring": NO_TIMER,
 }
@@ -177,6 +254,16 @@ ALLOWED = [
     "return Sequence().take()",
     "tenant.set(name)\nself.notes[tenant.get()] = name",
     "self.notes[signed(name)] = CACHE.get(name)",
+    "return next(TOKENS), next(numbers()), draw(iter(range(3)))",
+    "take = make_counter()\nreturn take(), Sequence()()",
+    "return isinstance(self.orders[1], Order), Order(**CACHE, id=1, owner=name)",
+    "self.notes[name] = connection().query(name)",
+    "LOCAL.user = name\nself.notes[LOCAL.user] = name",
+    "PER_THREAD.buffer.append(name)\nreturn PER_THREAD.buffer[: PER_THREAD.size]",
+    "me = threading.get_ident()\nif me not in BUFFERS:\n    BUFFERS[me] = []\nreturn BUFFERS[me]",
+    "return BUFFERS.setdefault(threading.get_ident(), [])",
+    "log.info('%s in %s', getattr(LOCAL, 'user', None), threading.current_thread().name)",
+    "own = threading.local()\nreturn getattr(own, 'user', None)",
     "self.timers.after(5).ring()\nlater = self.timers.after(9)\nif name:\n    later.ring()",
 ]
 
@@ -186,9 +273,11 @@ def load(tmp_path, monkeypatch):
     """A function that imports the program with this body of a command, and returns its machine."""
     monkeypatch.syspath_prepend(tmp_path)
 
-    def load(body, kind="write"):
+    def load(body, kind="write", record="", argument="str"):
         (tmp_path / "shop_helpers.py").write_text(HELPERS)
-        text = PROGRAM.format(kind=kind, body=indent(body, " " * 8))
+        text = PROGRAM.format(
+            kind=kind, body=indent(body, " " * 8), record=record, argument=argument
+        )
         (tmp_path / "shop_machines.py").write_text(text)
         importlib.invalidate_caches()
         return importlib.import_module("shop_machines").Shop
@@ -206,6 +295,61 @@ def test_a_mistake_in_a_write_is_found(load, body, what):
 @pytest.mark.parametrize("body", ALLOWED)
 def test_code_that_resembles_a_mistake_is_allowed(load, body):
     assert refusal_of_machines([load(body)]) == ""
+
+
+TICKET = "@dataclass\nclass Ticket:\n    id: int = field(default_factory={})"
+COUNTING = [
+    *map(
+        TICKET.format,
+        [
+            "itertools.count(1).__next__",
+            "next_id",
+            "iter(range(1, 10**9)).__next__",
+            "numbers().__next__",
+            "(n * 2 for n in itertools.count()).__next__",
+            "functools.partial(next, itertools.count())",
+            "functools.partial(next, IDS)",
+            "lambda ids=itertools.count(): next(ids)",
+            "make_counter()",
+            "new_id",
+            "Sequence()",
+            "SEQUENCE.take",
+        ],
+    ),
+    TICKET.format("lambda: next(Ticket.ids)") + "\n    ids: ClassVar = itertools.count()",
+    "@attrs.define\nclass Ticket:\n    id: int = attrs.Factory(IDS.__next__)",
+    "class Ticket(msgspec.Struct):\n    id: int = msgspec.field(default_factory=next_id)",
+    "class Ticket(pydantic.BaseModel):\n"
+    "    id: Annotated[int, pydantic.Field(default_factory=next_id)]",
+]
+
+
+@pytest.mark.parametrize("record", COUNTING)
+def test_a_counter_in_a_default_factory_is_found(load, record):
+    refusal = refusal_of_machines([load("self.last = Ticket().id", record=record)])
+    assert refusal.startswith(f"Shop {COUNTER}")
+
+
+@pytest.mark.parametrize(
+    ("body", "argument"),
+    [
+        ("pass", "list[Ticket]"),
+        ("return Ticket(**CACHE)", "str"),
+        ("return Ticket.model_validate_json(name)", "str"),
+        ("return pydantic.TypeAdapter(Ticket).validate_json(name)", "str"),
+    ],
+)
+def test_a_factory_counts_if_the_source_does_not_show_its_field(load, body, argument):
+    shop = load(body, record=COUNTING[-1], argument=argument)
+    assert refusal_of_machines([shop]).startswith(f"Shop {COUNTER}")
+
+
+@pytest.mark.parametrize(
+    "factory", ["uuid.uuid4", "time.time_ns", "TOKENS.__next__", "SERVERS.__next__", "Cache"]
+)
+def test_other_factories_are_allowed(load, factory):
+    shop = load("return Ticket()", record=TICKET.format(factory), argument="Ticket")
+    assert refusal_of_machines([shop]) == ""
 
 
 def test_a_read_may_count_but_gets_no_context_variable(load):
