@@ -249,6 +249,8 @@ class RaftNode(Sending):
         if entry is None:
             return None
         function: Callable[..., Any] = entry[0] if isinstance(entry, (list, tuple)) else entry
+        if name.lower() in SPECS:
+            self.store.tracker.guard.check_command(name)
         if self.store.tracker.runs_handler():  # elsewhere it may be meant for a table
             function = numbers.checked(name, function)
             router = self.command_gate.router

@@ -104,7 +104,8 @@ ATTRIBUTES: Final = {
     "_consensus.transport.receiver.Receiver": "is_open",
     "_native._keyspace.Keyspace": "on_exposed",
     "_native._keyspace.KeyTracker": (
-        "digests_bytes has_barrier has_plain_lists hides_from_machines is_applying is_behind store"
+        "digests_bytes has_barrier has_plain_lists is_applying is_behind is_closed_to_machines "
+        "store"
     ),
     "_native._keyspace.Moments": "is_on",
     "_native._keyspace.Outcome": "is_on",

@@ -335,8 +335,8 @@ cdef class Keyspace(PackedDict):
     cdef object for_program(self, object key, object value):
         """A fetched value as a program gets it. Short deques become lists, which `json` accepts.
 
-        A handler gets the stored container. A machine's read gets a copy, and the program's threads
-        and callbacks get a read-only one.
+        A handler gets the stored container. A machine's read gets a copy. The program's threads and
+        callbacks get a read-only one, as does a machine's write below level 13.
         """
         cdef KeyTracker tracker = self.tracker
         expose(self, key, value)
@@ -359,7 +359,7 @@ cdef class Keyspace(PackedDict):
             return value
         if tracker.runner_here() == READ_HANDLER:
             return tracker.read_copies.get(self, key, value, self.without_due_fields(value))
-        return copy_for_program(self.without_due_fields(value), True, False)
+        return copy_for_program(self.without_due_fields(value), True, tracker.in_machine_write())
 
     cdef object without_due_fields(self, object value):
         return self.tracker.store.fields.visible(value) if has_field_ttls(value) else value
@@ -407,11 +407,6 @@ cdef class Keyspace(PackedDict):
         if self.tracker.guard.has_scope() and self.tracker.in_write_handler():
             if not (is_scalar(<PyObject*> value) or type(value) is bool or is_tagged_scalar(value)):
                 self.tracker.guard.scope.check_fetch(key)
-        if self.tracker.in_machine_write() and not is_scalar(<PyObject*> value):
-            expose(self, key, value)
-            if self.tracker.is_outside():
-                value = self.without_due_fields(value)
-            return self.tracker.machine_copies.get(key, value, self.tracker.has_plain_lists)
         given = self.for_program(key, value)
         if self.tracker.in_journaled_read():
             return given
@@ -637,8 +632,6 @@ cdef class Keyspace(PackedDict):
     def values(self, /):
         """As `dict.values`."""
         self.tracker.use_all_keys()
-        if self.tracker.in_machine_write():
-            return {key: self[key] for key in self}.values()
         if self.needs_views():
             return LiveValues(self)
         if self.tracker.is_recording():
@@ -648,8 +641,6 @@ cdef class Keyspace(PackedDict):
     def items(self, /):
         """As `dict.items`."""
         self.tracker.use_all_keys()
-        if self.tracker.in_machine_write():
-            return {key: self[key] for key in self}.items()
         if self.needs_views():
             return LiveItems(self)
         if self.tracker.is_recording():

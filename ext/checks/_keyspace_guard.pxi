@@ -7,6 +7,9 @@
 #
 # We refuse every key of another slot, even if this group has that slot too. Otherwise the handler
 # would work only until one of the slots moves.
+#
+# A machine's write may use no key at all. The leader runs it ahead of the log, so after `SET a 2`
+# in the same pipeline it would still find the old value.
 
 from pyraft_fast._native._routing import slot_of as _slot_of
 from pyraft_fast.errors import CrossSlot as _CrossSlot
@@ -17,6 +20,7 @@ cdef class KeyGuard:
     """Checks the keys that one thread uses. A node's databases share one guard."""
 
     cdef readonly bint is_on  # between `begin` and `end`
+    cdef bint is_closed  # to a machine's write
     cdef object scope  # or None
     cdef unsigned long thread
     cdef object slot
@@ -37,6 +41,22 @@ cdef class KeyGuard:
         """Allow all keys again."""
         self.is_on = False
         self.on_change = None
+
+    cdef inline void close(self, bint is_closed) noexcept:
+        """Refuse this thread all keys, or end that."""
+        self.is_closed = is_closed
+        if is_closed:
+            self.thread = PyThread_get_thread_ident()
+
+    cdef inline int check_open(self, object key) except -1:
+        if self.is_closed and self.thread == PyThread_get_thread_ident():
+            refuse_reading("Redis keys" if key is _nothing else f"the Redis key {shown(key)}")
+        return 0
+
+    def check_command(self, name, /):
+        """Raise RuntimeError if a machine's write is about to run this command on the keys."""
+        if self.is_closed and self.thread == PyThread_get_thread_ident():
+            refuse_reading(f"Redis keys with {shown(name)}")
 
     cpdef swap_scope(self, object scope):
         """Confine this thread to a user's keys, or with None end that. Returns the former scope."""
@@ -85,6 +105,7 @@ cdef class KeyGuard:
         return self.is_on and self.thread == PyThread_get_thread_ident()
 
     cdef inline int read(self, object key) except -1:
+        self.check_open(key)
         self.permit(key, "R")
         if self.applies():
             self.check(key)
@@ -92,6 +113,7 @@ cdef class KeyGuard:
 
     cdef inline int probe(self, object key) except -1:
         """Check a key of which the handler learns only whether it exists."""
+        self.check_open(key)
         self.permit(key, "")
         if self.applies():
             self.check(key)
@@ -106,6 +128,7 @@ cdef class KeyGuard:
 
     cdef inline int lend(self, object key) except -1:
         """Check the slot of a key whose value is handed out, and so may be changed in place."""
+        self.check_open(key)
         if self.applies():
             self.check_changed(key)
         return 0
@@ -118,6 +141,7 @@ cdef class KeyGuard:
 
     cdef int walk(self) except -1:
         """Raise NoPerm or CrossSlot if a confined handler is about to use all keys."""
+        self.check_open(_nothing)
         if self.has_scope():
             raise self.scope.refusal_of_walk()
         if self.applies():
@@ -126,6 +150,13 @@ cdef class KeyGuard:
                 "names that it needs in a key of its own slot"
             )
         return 0
+
+
+cdef int refuse_reading(str what) except -1:
+    raise RuntimeError(
+        f"a machine's write runs ahead of other commands, so it cannot read {what}: keep the "
+        "value in a field of the machine, or let the caller pass it as an argument"
+    )
 
 
 cdef inline object plain_name(object key):

@@ -47,41 +47,6 @@ cdef class ReadCopies:
 
 
 @cython.final
-@cython.internal
-cdef class MachineCopies:
-    """The copies that a machine's write has got from `node.data`, which it must not change.
-
-    They are whole, and are compared after every run.
-    """
-
-    cdef object copier
-    cdef dict by_key  # key -> its copy, and the digest of that
-
-    def __cinit__(self):
-        self.by_key = {}
-
-    cdef inline void begin(self, object copier) noexcept:
-        self.copier = copier
-
-    cdef object get(self, object key, object value, bint has_plain_lists):
-        if key not in self.by_key:
-            copy = self.copier(value)
-            if has_plain_lists and isinstance(copy, deque):
-                copy = list(copy)
-            self.by_key[key] = copy, safe_digest(copy)
-        return self.by_key[key][0]
-
-    cdef inline int end(self) except -1:
-        """Drop the copies. Raises RuntimeError if one has been changed."""
-        if self.by_key:
-            copies, self.by_key = self.by_key, {}
-            for key, (copy, before) in copies.items():
-                if safe_digest(copy) != <u64>before:
-                    refuse_machine(key)
-        return 0
-
-
-@cython.final
 cdef class ReadHandler:
     """Wraps a program's read. Only a plain handler has a `name`; a machine's read has None.
 

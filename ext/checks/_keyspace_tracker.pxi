@@ -89,7 +89,6 @@ cdef class KeyTracker:
     cdef readonly Journal journal  # all stores of a node share one
     cdef WriteNotes notes  # what a write handler has done to deadlines
     cdef ReadCopies read_copies
-    cdef MachineCopies machine_copies
     cdef readonly ChangeDigest digest  # for comparing nodes
     cdef readonly KeyListeners listeners  # blocked clients, watches and caches
 
@@ -102,7 +101,7 @@ cdef class KeyTracker:
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.for_program`
     cdef public bint has_barrier  # handlers get containers behind the journal's barrier
-    cdef public bint hides_from_machines  # a machine's write does not see expired keys
+    cdef public bint is_closed_to_machines  # a machine's write cannot read keys
     cdef public object store  # says which keys have expired; None unless programs see this one
 
     def __cinit__(self, Journal journal=None, /):
@@ -114,7 +113,6 @@ cdef class KeyTracker:
         self.old_notes = OldNotes()
         self.notes = WriteNotes()
         self.read_copies = ReadCopies()
-        self.machine_copies = MachineCopies()
         self.digest = ChangeDigest()
         self.listeners = KeyListeners()
 
@@ -170,21 +168,18 @@ cdef class KeyTracker:
         """Whether this thread runs a machine's write."""
         return self.runner_here() == MACHINE_WRITE
 
-    def begin_machine_write(self, copier, /):
-        """Keep this thread from changing anything. It gets containers through `copier`."""
+    def begin_machine_write(self, /):
+        """Keep this thread from changing keys, and if the level says so, from reading them."""
         cdef Runner outer = self.enter(MACHINE_WRITE)
         if outer != MACHINE_WRITE:
             self.before_machine = outer
-        self.machine_copies.begin(copier)
+        self.guard.close(self.is_closed_to_machines)
 
     def end_machine_write(self, /):
-        """End a machine's write. Raises RuntimeError if it has changed a copy.
-
-        It is safe to call this again if it was interrupted.
-        """
+        """It is safe to call this again if it was interrupted."""
         if self.runner == MACHINE_WRITE:
             self.leave(self.before_machine)
-        self.machine_copies.end()
+        self.guard.close(False)
 
     # Plain handlers
 
@@ -342,7 +337,7 @@ cdef class KeyTracker:
         if self.store is None:
             return False
         if runner != BUILT_IN_CODE:
-            return runner == READ_HANDLER or (runner == MACHINE_WRITE and self.hides_from_machines)
+            return runner == READ_HANDLER or runner == MACHINE_WRITE
         if self.is_other_thread():
             return True
         return self.owner != 0 and not self.is_applying and self.is_in_programs()

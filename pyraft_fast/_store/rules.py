@@ -179,7 +179,6 @@ KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as 
 # user's script, KEYS, SCAN and RANDOMKEY leave out the keys that the user may not read.
 SCOPED_KEYS: Final = 12
 BOOKMARKS: Final = 12  # a page's cursor names no item that `where` has rejected
-HIDDEN_FROM_MACHINES: Final = 12  # a machine's write does not find expired keys in `node.data`
 QUIET_CONVERTERS: Final = 12  # a converter's error has no message if its value holds a secret
 # RESTORE reads the short length fields of some listpacks, and names the types of Redis 8.12.
 LATER_RDB_FORMS: Final = 12
@@ -204,6 +203,10 @@ INNER_BOOLEANS: Final = 12  # in RESP3, True inside a list or dict is a boolean,
 CANCELLED_RANGES: Final = 13
 NAMED_BIT_LIMIT: Final = 13  # the error for a bit beyond our longest string names the last offset
 FORGOTTEN_NAMES: Final = 13  # `Config` can forget removed names, and refuses watchers that miss any
+CLOSED_KEYS: Final = 13  # a machine's write cannot read Redis keys, unless a handler calls it
+# In a write that a handler calls, an index takes no positional bounds, `Limits` no negative amount,
+# and `Schedule` renews or takes back no claim without an owner.
+SAFE_ARGUMENTS: Final = 13
 DEEP_REPAIRS: Final = 13  # a repair keeps the unnamed parts of an inner record or dict
 # A plain handler's outcome is the digest of its net changes. We cannot compute the outcomes of
 # earlier levels, and so neither record nor compare them (`_server.digests.old_levels`).

@@ -280,7 +280,7 @@ class Store:
         if isinstance(self.number, int):
             self.tracker.has_plain_lists = self.behaviour.has_plain_lists
             self.tracker.has_barrier = level >= rules.JOURNAL
-            self.tracker.hides_from_machines = level >= rules.HIDDEN_FROM_MACHINES
+            self.tracker.is_closed_to_machines = level >= rules.CLOSED_KEYS
         self._digests_updates: bool = self.behaviour.digests_updates  # read by most writes
 
     def allows(self, level: int) -> bool:

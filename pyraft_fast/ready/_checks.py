@@ -13,6 +13,24 @@ def check_lease(seconds: float) -> None:
         )
 
 
+def check_amount(machine: Machine, amount: int) -> None:
+    """Refuse a negative amount, which would turn a use into a refund and a refund into a use."""
+    if amount < 0 and machine._work.refuses_unsafe_arguments():
+        raise CommandError(
+            f"an amount cannot be negative, as {amount} is; `use` takes units, and `give_back` "
+            "frees them"
+        )
+
+
+def check_owner(machine: Machine, owner: str) -> None:
+    """Refuse the owner that all workers share, since a late one would act on another's claim."""
+    if not owner and machine._work.refuses_unsafe_arguments():
+        raise CommandError(
+            "this needs an `owner`; give each worker a name of its own, such as uuid.uuid4().hex, "
+            "and pass it to `claim`, `renew`, `give_back` and `done`"
+        )
+
+
 def is_upgraded(machine: Machine) -> bool:
     """Whether the cluster has been upgraded to release 0.7 or later.
 

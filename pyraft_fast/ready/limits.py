@@ -22,7 +22,7 @@ from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
-from pyraft_fast.ready._checks import is_upgraded
+from pyraft_fast.ready._checks import check_amount, is_upgraded
 
 WINDOWS_MAX: Final = 16  # open windows per name
 
@@ -65,8 +65,8 @@ class Limits(Machine):
     A name can have up to 16 windows. Two of them share a count if they have the same limit and end
     at the same time. To keep them apart, use names such as "ann:hour" and "ann:day".
 
-    A negative `amount` in `use` gives units back, so reject one that comes from a user. If you
-    repeat `use` or `give_back` yourself, it counts twice.
+    Retries by a client or by `node.retrying` are safe. If you repeat `use` or `give_back` yourself,
+    it counts twice.
     """
 
     __raft_instead_of_repair__ = "lower a count with {0}.GIVE_BACK, or erase it with {0}.RESET name"
@@ -81,6 +81,7 @@ class Limits(Machine):
     @write(idle=True)
     def use(self, name: str, limit: int, seconds: float | None = None, amount: int = 1) -> Use:
         """Uses `amount` if it fits within `limit`, which resets after `seconds`."""
+        check_amount(self, amount)
         if seconds is not None and not seconds > 0:
             raise CommandError(
                 f"a window must be longer than 0 seconds, not {seconds:g}; for a limit that never "
@@ -98,12 +99,13 @@ class Limits(Machine):
         used = table[key]
         is_granted = used.amount + amount <= limit
         if is_granted:
-            used.amount = max(0, used.amount + amount)  # a negative amount gives units back
+            used.amount = max(0, used.amount + amount)  # old logs have negative amounts
         return Use(is_granted, limit - used.amount, table.seconds_left(key))
 
     @write(grows=False)
     def give_back(self, name: str, amount: int = 1, seconds: float | None = None) -> int:
         """Frees `amount` in the window of `seconds`, or in all; returns the amount still in use."""
+        check_amount(self, amount)
         usages = self._usages(name, seconds)
         for used in usages:
             used.amount = max(0, used.amount - amount)

@@ -100,7 +100,7 @@ class Locks(Machine):
         self.release(name, owner)
         # Release 0.6 lacks `withdrawn_owners`, so it stays empty until the cluster is upgraded.
         if is_upgraded(self):
-            # Assigning over an item that has a deadline would log a warning.
+            # A plain assignment over an item that has a deadline is refused.
             self.withdrawn_owners.pop(owner, None)
             self.withdrawn_owners[owner] = name
             self.withdrawn_owners.expire(owner, WITHDRAWN_SECONDS)

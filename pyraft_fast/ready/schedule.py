@@ -46,7 +46,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._values.table import Table
-from pyraft_fast.ready._checks import check_lease, check_upgraded, is_upgraded
+from pyraft_fast.ready._checks import check_lease, check_owner, check_upgraded, is_upgraded
 
 DAY_SECONDS: Final = 86_400
 SAME_TIME_SECONDS: Final = 0.001  # `_plan` may set a run some microseconds later
@@ -171,7 +171,7 @@ class Schedule(Machine):
     def claim(self, lease: float = 60, wait: float | None = 0, owner: str = "") -> Run | None:
         """Claims a run that is due; nil if there is none within `wait` seconds.
 
-        Give each worker its own `owner`, and no other can complete, renew or give back its claim.
+        Only the same `owner` can complete the run. `renew` and `give_back` need an owner.
         """
         check_lease(lease)
         self._wake()
@@ -194,6 +194,7 @@ class Schedule(Machine):
         """Extends a claim to `lease` seconds from now; false if the owner has lost it."""
         check_lease(lease)
         check_upgraded(self, "renew")
+        check_owner(self, owner)
         if not self._has_claim(name, due, owner):
             return False
         self._sleep(name, self.now + timedelta(seconds=lease))
@@ -203,6 +204,7 @@ class Schedule(Machine):
     def give_back(self, name: str, due: datetime, owner: str = "", delay: float = 0) -> bool:
         """Offers a claimed run again after `delay` seconds; false if the owner has lost it."""
         check_upgraded(self, "give_back")
+        check_owner(self, owner)
         if not self._has_claim(name, due, owner):
             return False
         del self.claim_owners[name]
@@ -272,7 +274,6 @@ class Schedule(Machine):
         # division gives seconds.
         lease_end = self.asleep.get(name, 0) % PART_STEP / SLOTS
         key = _key_of(self.runs[name])
-        # Unlike an assignment, `set` logs no warning if the key already has a deadline.
         self.withdrawn_runs.set(key, True, keep_expiry=False)
         self.withdrawn_runs.expire(key, max(0, lease_end - self.now.timestamp()) + DAY_SECONDS)
 

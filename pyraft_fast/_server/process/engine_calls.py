@@ -236,6 +236,8 @@ class EngineCalls:
         if verdict is not None:
             call.finish(verdict)
         elif not command.whole.write:  # runs inside the calling handler
+            if command.whole.read and command.spec.is_built_in:
+                self._host.store.tracker.guard.check_command(command.name)
             run = command.perform
             if scope is not None and command.spec.source is not Source.HANDLER:
                 run = partial(run_in_scope, self._host, scope, False, run)

@@ -207,8 +207,7 @@ def write(
     An `internal` command can be called only by timers and the node's own program, and not by
     clients.
 
-    Pass a Redis key's value as an argument. A write that reads the key through a global `node` may
-    run before a SET in the same pipeline or transaction.
+    A write can neither read nor change Redis keys.
     """
     command = partial(
         Command,

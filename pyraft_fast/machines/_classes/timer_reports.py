@@ -16,7 +16,7 @@ import msgspec
 
 from pyraft_fast._store.timer_holds import ALL, hold_name, holds_of
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.timer_table import TimerTable, distinct_values
+from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._state.tables import StoredDict
 
 PAGE_TIMERS: Final = 100
@@ -30,7 +30,9 @@ COMMAND_OF: Final[Any] = msgspec.msgpack.Decoder(msgspec.defstruct("Call", ["com
 
 def count_timers(table: TimerTable) -> dict[str, Any]:
     """How many timers there are, how many have failed, and how many are held."""
-    failing = sum(table.by_command.count(low=(name, 1), high=name) for name in _commands(table))
+    failing = sum(
+        table.by_command.count(low=(name, 1), high=name) for name in table.by_command.distinct()
+    )
     is_all = ALL in holds_of(table.transaction.databases)
     return {
         "field": table.store_name,
@@ -52,7 +54,7 @@ def list_timers(table: TimerTable, which: str) -> dict[str, Any]:
         keys = _held_keys(table)
     elif which.upper() == "FAILING":
         keys = []
-        for name in _commands(table):
+        for name in table.by_command.distinct():
             keys += table.by_command.keys(low=(name, 1), high=name, limit=PAGE_TIMERS - len(keys))
     else:
         page = table.by_due.page_items(after=which, limit=PAGE_TIMERS)
@@ -94,14 +96,9 @@ def count_refused_arguments(table: TimerTable) -> Counter[str]:
 
 def count_missing_writes(table: TimerTable) -> Iterator[tuple[str, int]]:
     """The commands that this class lacks, and how many timers wait for each."""
-    for command in _commands(table):
+    for command in table.by_command.distinct():
         if command not in table.calls.writes:
             yield command, table.by_command.count(low=command, high=command)
-
-
-def _commands(table: TimerTable) -> Iterator[str]:
-    """The commands that timers wait for."""
-    return distinct_values(table.by_command, "command")
 
 
 def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]:

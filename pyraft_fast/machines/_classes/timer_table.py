@@ -18,7 +18,7 @@ run after 900 seconds, so it saves that difference as its `clock`. If the differ
 an hour, `due_time` adds an hour to the stored time.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
@@ -152,7 +152,7 @@ class TimerTable(StoredDict):
         # Stored times are comparable only among timers with the same clock. For each clock, we take
         # the due timers, or else the next one.
         candidates = []
-        for clock in distinct_values(self._by_clock, "clock"):
+        for clock in self._by_clock.distinct():
             now = EPOCH + now_ms * MILLISECOND - self._correction(clock)
             due_keys = self._unheld_keys(clock, now, count, len(holds))
             for key in due_keys or self._unheld_keys(clock, None, 1, len(holds)):
@@ -306,14 +306,6 @@ def firing(field: str) -> Callable[..., bool]:
         return table.fire(self, key, due_ms, error, command)
 
     return fire
-
-
-def distinct_values(index: Index[Timer], field: str) -> Iterator[str]:
-    """Yield each value of an index's first field once, jumping from one to the next."""
-    low = ""
-    while timers := index.values(low=low, limit=1):
-        yield getattr(timers[0], field)
-        low = getattr(timers[0], field) + "\0"  # the smallest text that sorts after it
 
 
 def _check_due(timer: Timer) -> None:

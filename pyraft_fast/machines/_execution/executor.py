@@ -11,7 +11,6 @@ Besides writes, the pipeline runs one command of our own, COMPUTED_STEP. That is
 step of a migration that puts a machine's next version in charge.
 """
 
-import contextlib
 from collections.abc import Callable, Iterable
 from functools import partial
 from threading import get_ident
@@ -23,7 +22,6 @@ from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._resp import encode
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.computed import Executor, Interrupted, MakeFailure
-from pyraft_fast._store.copies import copied
 from pyraft_fast._store.kinds import SPARE
 from pyraft_fast._store.results import (
     LoggedResult,
@@ -88,8 +86,7 @@ class MachineExecutor(Executor):
         self._watches_unknown = False
         self._has_met_unknown = False
         self._hidden_loop: object = None  # from `begin` until `end`
-        # A method may read `node.data`, but gets its containers as copies, made by `copied`. At the
-        # end of the write, the tracker raises RuntimeError if the method has changed one of those.
+        # Between these two, the tracker keeps a method away from the Redis keys.
         self._begin_write = transaction.tracker.begin_machine_write
         self._end_write = transaction.tracker.end_machine_write
 
@@ -168,7 +165,7 @@ class MachineExecutor(Executor):
         transaction = self._transaction
         name = words[0]
         find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
-        self._begin_write(copied)
+        self._begin_write()
         try:
             # The only call that is not in `writes` is the switch, COMPUTED_STEP.
             if find is None:
@@ -213,7 +210,7 @@ class MachineExecutor(Executor):
         transaction.thread = get_ident()
         transaction.overlays = {}
         transaction.captured = changes
-        self._begin_write(copied)
+        self._begin_write()
         try:
             write()
         finally:
@@ -246,10 +243,7 @@ class MachineExecutor(Executor):
         """Clean up after an interrupted call, and make `error` its result."""
         self._transaction.captured = None
         self._transaction.end()  # the interruption may have struck while it cleaned up
-        # `_compute` may have ended the write already, but a second call is safe. It raises
-        # RuntimeError if the method has changed a copy from `node.data`; we report `error` instead.
-        with contextlib.suppress(RuntimeError):
-            self._end_write()
+        self._end_write()  # `_compute` may have done so already, but a second call is safe
         return error_result(error, pack_error(error))
 
     # Applying

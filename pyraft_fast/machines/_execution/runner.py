@@ -22,7 +22,7 @@ from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast._runtime.asyncio_internals import loop_or_none
 from pyraft_fast._store.agreement import MACHINES
-from pyraft_fast._store.copies import Unshared, copied
+from pyraft_fast._store.copies import Unshared
 from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
@@ -306,7 +306,7 @@ class CommandRunner:
         try:
             self.check_version(words[0])
             # For a computed write the executor does this, but a dry run does not pass through it.
-            transaction.tracker.begin_machine_write(copied)
+            transaction.tracker.begin_machine_write()
             try:
                 value = self.answer(self.call(words))
             finally:

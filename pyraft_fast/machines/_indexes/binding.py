@@ -71,22 +71,27 @@ class IndexBinding:
         return bool(self.indexer.table.transaction.refuses_mistakes())
 
     def range_of(self, bounds: tuple[Any, ...], low: Any, high: Any) -> tuple[Any, Any]:
-        """Return the two ends of a range that has positional `bounds`.
+        """Raise TypeError for positional `bounds`, since `values("acme", 7)` reads like a lookup.
 
-        Raises TypeError for `by_author.keys(7)`, which reads like a lookup. In a log entry of an
-        earlier level, that means "from 7 on".
+        In a log entry of an earlier level they are the two ends of a range, which this returns.
         """
         name = self.entries.name
+        is_lone = len(bounds) == 1 and high is None
+        if self.indexer.table.transaction.refuses_unsafe_arguments():
+            raise TypeError(
+                f"a query of {name} takes no positional values. To select by the first fields, "
+                f"write {name}[value].values() or {name}[value, other].values(); for a range, "
+                f"{name}.values(low=first, high=last)"
+            )
+        # A handler may have stored these two texts.
         if low is not None or len(bounds) + (high is not None) > 2:
             raise TypeError(f"a range of {name} has two bounds, `low` and `high`")
-        if len(bounds) == 2:
-            return bounds
-        if high is None and self.refuses_mistakes():
+        if is_lone and self.refuses_mistakes():
             raise TypeError(
                 f"a query of {name} takes no lone positional value. To select by a value, write "
                 f"{name}[value].values(); for a range, {name}.values(low=first)"
             )
-        return bounds[0], high
+        return bounds if len(bounds) == 2 else (bounds[0], high)
 
     def check_range(self, low: Any, high: Any, selected_fields: int) -> None:
         """Raise TypeError for a range of numbers or addresses that are sorted by their text.

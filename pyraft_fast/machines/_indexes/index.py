@@ -6,7 +6,7 @@ copy that is bound to that node's table. Its methods each build one `Query`, whi
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Never
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.binding import IndexBinding
@@ -143,7 +143,7 @@ class Index[V]:
 
     def values(
         self,
-        *bounds: Any,
+        *bounds: Never,
         low: Any = None,
         high: Any = None,
         limit: int | None = None,
@@ -155,7 +155,7 @@ class Index[V]:
 
     def keys(
         self,
-        *bounds: Any,
+        *bounds: Never,
         low: Any = None,
         high: Any = None,
         limit: int | None = None,
@@ -167,7 +167,7 @@ class Index[V]:
 
     def items(
         self,
-        *bounds: Any,
+        *bounds: Never,
         low: Any = None,
         high: Any = None,
         limit: int | None = None,
@@ -178,9 +178,19 @@ class Index[V]:
         query = self._query(low, high, bounds)
         return [*map(query.item, query.names(reverse, limit, offset))]
 
-    def count(self, *bounds: Any, low: Any = None, high: Any = None) -> int:
+    def count(self, *bounds: Never, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
         return self._query(low, high, bounds).count()
+
+    def distinct(
+        self, *, low: Any = None, high: Any = None, limit: int | None = None, reverse: bool = False
+    ) -> list[Any]:
+        """The different values of the first field, in order. After a subscript, those of the next.
+
+        It reads one item for each value. So `{name: index[name].sum("cents") for name in
+        index.distinct()}` is quick, however many items each name has.
+        """
+        return self._query(low, high).distinct(self._subscript, reverse, limit)
 
     def sum(self, field: str, *, low: Any = None, high: Any = None) -> Any:
         """The exact sum of a field in `sums`, over the items that `count` counts. None adds 0.
@@ -217,7 +227,7 @@ class Index[V]:
 
     def page(
         self,
-        *bounds: Any,
+        *bounds: Never,
         low: Any = None,
         high: Any = None,
         after: str | None = None,
@@ -239,7 +249,7 @@ class Index[V]:
 
     def page_items(
         self,
-        *bounds: Any,
+        *bounds: Never,
         low: Any = None,
         high: Any = None,
         after: str | None = None,

@@ -349,6 +349,55 @@ class Query:
             own.hide_expired(self._index, layer, expired_count)
         return existing
 
+    def distinct(self, subscript: tuple[Any, ...], reverse: bool, limit: int | None) -> list[Any]:
+        """Up to `limit` values of the field that follows the subscript. This uses up the range."""
+        layout = self._index.layout
+        at = len(subscript)
+        if at >= len(layout.queried):
+            raise TypeError(
+                f"{self._index.name} is sorted only by {layout.sorted_by}, so no field is left "
+                "whose values it could list"
+            )
+        if limit is not None and limit < 0:
+            raise ValueError(f"a limit cannot be negative, as {limit} is")
+        if layout.is_by_key and self._table.has_str_keys:  # its entries have no sort keys
+            return self.keys(reverse, limit, 0)
+
+        selected = self._prefix_of_bound(subscript, None) or b""
+        values: list[Any] = []
+        while len(values) != limit and (entries := self._entries(reverse, 1)):
+            value, prefix = self._field_in(entries[0], selected, at)
+            values.append(value)
+            # Jump over the other entries with this value.
+            if reverse:
+                self._end = prefix
+            else:
+                self._first = prefix + TOP
+        return values
+
+    def _field_in(self, entry: bytes, selected: bytes, at: int) -> tuple[Any, bytes]:
+        """Return an entry's field at a position, and the entry up to the end of that field.
+
+        A sort key does not tell an enum from its value, or a time's zone, so we ask the item.
+        """
+        layout = self._index.layout
+        column = layout.queried[at]
+        name = name_in(entry)
+        if layout.is_by_key:
+            key = self._table.key_of(name)
+            values = [key[at] if isinstance(key, tuple) else key]
+        else:
+            values = [*column.values_in(self._visible_part(name))]  # a list has several
+        for value in values:
+            if value is not ...:
+                prefix = selected + sort_key(standard(column.comparable(value)))
+                if entry.startswith(prefix):
+                    return value, prefix
+        raise CommandError(
+            f"{self._index.name} has sorted {self._table.store_name}[{name!r:.100}] by another "
+            "value than it has now. An indexed property must depend on its item alone"
+        )
+
     def count(self) -> int:
         """How many entries there are."""
         if self._hide_gone():
@@ -466,17 +515,18 @@ class Query:
         return items, with_bookmark(position, end - returned, entries[end - 1], seed)
 
     def _cursor(self, entry: bytes, name: str) -> str:
-        """Return the cursor for an entry, with the fields as the running command sees them.
+        """Return the cursor for an entry."""
+        return write_cursor(self._index.layout.fields_in(entry, self._visible_part(name)), name)
 
-        `part` is the item's value as far as the indexes need it. It must come from the layer that
-        made the entry, or the cursor would mark the item's earlier position.
+    def _visible_part(self, name: str) -> Any:
+        """An item's value as far as the indexes need it, and as the running command sees it.
+
+        It must come from the layer that made the item's entries, or it would not match them.
         """
         is_own = self._layer is not None and name in self._layer.items
         if is_own or self._assigned is not None:
-            part = self._indexer.reader.indexed_part_of_copy(self.fetch(name))
-        else:
-            part = self._stored_part(name)
-        return write_cursor(self._index.layout.fields_in(entry, part), name)
+            return self._indexer.reader.indexed_part_of_copy(self.fetch(name))
+        return self._stored_part(name)
 
     def _stored_part(self, name: str) -> Any:
         """An item's indexed part before the running command, with the changes in flight."""

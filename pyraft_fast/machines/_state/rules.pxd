@@ -7,4 +7,5 @@ cdef class MachineRules:
     cdef readonly bint records_kinds, records_drops, reserves_enum_numbers, extends_frozen_leases
     cdef readonly bint undoes_swallowed_waits, forgets_removed_expiries, keeps_unknown
     cdef readonly bint records_secrets, has_bookmarks, records_history, refuses_mistakes
+    cdef readonly bint has_safe_arguments
     cdef readonly bint has_exact_types, has_repairs, has_deep_repairs

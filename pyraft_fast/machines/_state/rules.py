@@ -69,6 +69,8 @@ class MachineRules:
         self.has_exact_types = level >= rules.EXACT_TYPES
         # An operator can set, delete and copy back items.
         self.has_repairs = level >= rules.ITEM_REPAIRS
+        # Even a command that every node runs fails for an argument with a misleading effect.
+        self.has_safe_arguments = level >= rules.SAFE_ARGUMENTS
         # A repair merges into inner records, dicts and lists.
         self.has_deep_repairs = level >= rules.DEEP_REPAIRS
 

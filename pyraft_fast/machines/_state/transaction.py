@@ -312,8 +312,13 @@ class MachineTransaction:
 
         It always does if one node decides. In a handler or an old log, the level must say so.
         """
-        if self.rules.refuses_mistakes:
-            return True
+        return self.rules.refuses_mistakes or self._runs_on_one_node()
+
+    def refuses_unsafe_arguments(self) -> bool:
+        """Like `refuses_mistakes`, for those of `rules.SAFE_ARGUMENTS`."""
+        return self.rules.has_safe_arguments or self._runs_on_one_node()
+
+    def _runs_on_one_node(self) -> bool:
         return self.rules.computes_writes and (
             not self.tracker.is_applying or self.in_direct_read()
         )

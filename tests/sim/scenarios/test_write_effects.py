@@ -1,4 +1,4 @@
-"""A machine's write runs on one node, so it may change nothing outside its result."""
+"""A machine's write runs on one node, so it may neither read keys nor change them."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +18,21 @@ CHANGES = {
     "deadline": lambda node: node.set_ttl("text", node.now() + 5),
     "handler": lambda node: node.get_handler_func("rpush")(node, ["rpush", "list", "new"]),
     "request": lambda node: node.request_async("set", "text", "new").get(),
+}
+READS = {
+    "item": lambda node: node.data["text"],
+    "missing": lambda node: node.data.get("missing"),
+    "in": lambda node: "text" in node.data,
+    "len": lambda node: len(node.data),
+    "copy": lambda node: dict(node.data),
+    "setdefault": lambda node: node.data.setdefault("text", "new"),
+    "ttl": lambda node: node.ttl.get("text"),
+    "check_ttl": lambda node: node.check_ttl("text"),
+    "call": lambda node: node.call("hget", "hash", "a"),
+    "request": lambda node: node.request("exists", "text"),
+    "scan": lambda node: node.request_async("scan", "0").get(),
+    "script": lambda node: node.call("eval_ro", "return redis.call('get', KEYS[1])", 1, "text"),
+    "function": lambda node: node.get_handler_func("get")(node, ["get", "text"]),
 }
 
 
@@ -44,9 +59,22 @@ class Shop(Machine):
             CHANGES[change](this_node())
 
     @write
-    def look(self) -> list[str]:
-        node = this_node()
-        return [node.data["text"], *node.data["list"], node.request("hget", "hash", "a")]
+    def look(self, way: str) -> None:
+        READS[way](this_node())
+
+    @write(waits=True)
+    def look_later(self, way: str) -> None:
+        READS[way](this_node())
+        self.wait(0.1)
+
+    @read
+    def peek(self, way: str) -> bool:
+        READS[way](this_node())
+        return True
+
+    @write
+    def stamp(self) -> bool:
+        return bool(this_node().now() and this_node().call("time") and self.random.random() < 1)
 
     @write
     def in_thread(self, is_change: bool) -> int:
@@ -83,11 +111,16 @@ def test_a_write_that_changes_a_key_is_refused_and_changes_nothing(shop, change)
         assert found == ["old", -1, "old", ["old"]]
 
 
-def test_a_write_may_read_keys_that_another_node_has_just_set(shop):
-    for value in ("new", "old"):
-        shop.client(shop.follower()).call("set", "text", value)
-        shop.run(0.002)
-        assert shop.client().call("shop.look") == [value, "old", "old"]
+@pytest.mark.parametrize("way", READS)
+def test_a_write_cannot_read_keys_but_a_read_can(shop, way):
+    client = shop.client(shop.follower())
+    for name in ("shop.look", "shop.look_later"):
+        assert "pass it as an argument" in client.send(name, way).error
+    assert client.call("shop.peek", way)
+
+
+def test_a_write_may_ask_its_node_for_the_time(shop):
+    assert shop.client().call("shop.stamp")
 
 
 def test_another_thread_may_read_the_machine_but_not_change_it(shop):

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from pyraft_fast._store.agreement import LEVEL, Agreement
-from pyraft_fast._store.copies import copied
 from pyraft_fast.errors import RaftException
 from tests.unit.commands import random_commands as basic
 from tests.unit.commands import random_data_commands as derived
@@ -24,7 +23,7 @@ hset h a 1,hexpire h 100 fields 1 a,hpersist h fields 1 a,hgetdel h fields 1 a""
 
 
 def as_machine(node: FakeNode, function: Any, words: list[Any]) -> None:
-    node.store.tracker.begin_machine_write(copied)
+    node.store.tracker.begin_machine_write()
     try:
         function(node, words)
     finally:

@@ -200,15 +200,14 @@ def test_expired_keys_and_fields_are_hidden(run):
     assert len(data) == 4
 
 
-@pytest.mark.parametrize(("level", "keys"), [(11, ["gone"]), (12, [])])
-def test_a_machines_write_finds_expired_keys_only_in_old_entries(level, keys):
+def test_a_machines_write_of_level_12_finds_no_expired_keys():
     node = new_node()
-    node.store.agree(Agreement(level))
+    node.store.agree(Agreement(12))
     node.ask("set", "gone", "1", "px", "50")
     node.store.begin_read(node.store.now_ms + 1000)
-    node.store.tracker.begin_machine_write(copied)
+    node.store.tracker.begin_machine_write()
     try:
-        assert ([*node.data], "gone" in node.data) == (keys, bool(keys))
+        assert ([*node.data], "gone" in node.data) == ([], False)
     finally:
         node.store.tracker.end_machine_write()
 

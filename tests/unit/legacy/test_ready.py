@@ -17,14 +17,21 @@ class Credits(Limits):
         return super().use(name, 5, amount=-10).left
 
 
-@pytest.mark.parametrize(("level", "left"), [(2, 15), (3, 15), (4, 15), (5, 5), (7, 5)])
-def test_a_replay_runs_the_old_code_through_a_subclass(level: int, left: int) -> None:
-    assert Bench(Credits, level=level)(lambda credits: credits.refund("ann")) == left
+@pytest.mark.parametrize("level", [2, 3, 4])
+def test_a_replay_runs_the_old_code_through_a_subclass(level: int) -> None:
+    assert Bench(Credits, level=level)(lambda credits: credits.refund("ann")) == 15
+
+
+@pytest.mark.parametrize("level", [5, 7])
+def test_a_write_on_one_node_runs_the_new_code(level: int) -> None:
+    with pytest.raises(CommandError, match="cannot be negative"):
+        Bench(Credits, level=level)(lambda credits: credits.refund("ann"))
 
 
 @pytest.mark.parametrize(("level", "left"), [(6, 15), (7, 5)])
 def test_a_plain_handler_calls_the_code_that_all_nodes_have(level: int, left: int) -> None:
     bench = Bench(Credits, level=level)
+    bench.store.tracker.is_applying = True
     handler = writing(lambda *_: bench.command("credits.refund", "ann"), bench.store, "own")
     assert handler(bench.node, ["own"]) == left
 

@@ -49,7 +49,12 @@ def test_a_limit_may_count_down_to_midnight(cluster: Cluster) -> None:
 
 def test_odd_numbers_do_not_lift_a_limit(cluster: Cluster) -> None:
     use = cluster[Limits].use
-    assert [use("ann", 5, 60, amount).left for amount in (3, -1, -1000)] == [2, 3, 5]
+    assert [use("ann", 5, 60, amount).left for amount in (3, 0)] == [2, 2]
+    with pytest.raises(CommandError, match="cannot be negative"):
+        use("ann", 5, 60, -1)
+    with pytest.raises(CommandError, match="cannot be negative"):
+        cluster[Limits].give_back("ann", -1)
+    assert cluster[Limits].amount("ann") == 3
     with pytest.raises(CommandError, match="longer than 0 seconds"):
         use("ann", 5, 0)
     for number in range(WINDOWS_MAX):
@@ -77,3 +82,9 @@ def test_units_of_an_ended_window_do_not_go_to_a_longer_one(cluster: Cluster) ->
     limits.use("ann", 10, 60, amount=4)
     cluster.pass_time(540)
     assert (limits.give_back("ann", 4, seconds=60), limits.amount("ann")) == (0, 9)
+
+
+def test_a_handlers_entry_of_level_12_may_have_a_negative_amount() -> None:
+    run = Bench(Limits, level=12)
+    run.store.tracker.is_applying = True
+    assert run.directly(lambda m: [m.use("ann", 5, 60, n).left for n in (3, -1, -9)]) == [2, 3, 5]

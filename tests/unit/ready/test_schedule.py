@@ -32,12 +32,12 @@ def test_a_daily_job_keeps_its_local_time_after_the_hour_of_the_change(eve) -> N
         for day in range(4):
             due = (first + timedelta(days=day)).astimezone(UTC)
             cluster.pass_time(due - cluster.now)
-            run = jobs.claim(wait=1)
+            run = jobs.claim(wait=1, owner="a")
             assert run.due.timestamp() == due.timestamp()
             assert not jobs.every("backup", 86_400, first=first, move=True)
-            assert jobs.renew("backup", run.due) and jobs.renew("backup", due)
+            assert jobs.renew("backup", run.due, "a") and jobs.renew("backup", due, "a")
             as_text = cluster.command("schedule.all")[0]["due"]
-            assert cluster.command("schedule.done", "backup", as_text)
+            assert cluster.command("schedule.done", "backup", as_text, "a")
 
 
 def test_level_9_moves_a_job_in_the_skipped_hour_to_utc() -> None:
@@ -96,7 +96,8 @@ def test_a_stuck_worker_cannot_touch_the_next_claim() -> None:
             cluster.pass_time(6)
             assert jobs.claim(5, owner=owner).due == due
         for late in (jobs.done, jobs.renew, jobs.give_back):
-            assert not late("mail", due, "stuck") and not late("mail", due)
+            assert not late("mail", due, "stuck")
+        assert not jobs.done("mail", due)
         assert jobs.renew("mail", due, "next", lease=30)
         jobs.at("mail", due)  # as a program may repeat at its start
         cluster.pass_time(29)
@@ -198,3 +199,16 @@ def test_a_claim_that_finds_nothing_does_not_visit_the_sleeping_jobs() -> None:
             return lines_run(jobs.claim)
 
     assert work(200) < work(2) + 200
+
+
+def test_a_late_worker_without_an_owner_cannot_touch_the_next_claim() -> None:
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs = cluster[Schedule]
+        jobs.at("mail", cluster.now)
+        late = jobs.claim(lease=5, wait=1)
+        current = jobs.claim(lease=60, wait=10)
+        for call in (jobs.renew, jobs.give_back):
+            with pytest.raises(CommandError, match="needs an `owner`"):
+                call(late.name, late.due)
+        assert jobs.claim(wait=1) is None
+        assert jobs.done(current.name, current.due)

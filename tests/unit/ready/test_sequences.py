@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from hypothesis import strategies as st
 
+from pyraft_fast import write
 from pyraft_fast.ready import Config, Limits, Locks, Queue, Schedule
 from pyraft_fast.testing import Cluster, fuzz
 from tests.support.samples import examples
@@ -42,6 +43,18 @@ def test_a_queue_loses_no_job() -> None:
     fuzz(Queue, values=VALUES, invariant=holds, examples=examples(100))
 
 
+class Owned(Schedule, name="schedule"):
+    """The fuzzer must not leave out the owner, which these two refuse."""
+
+    @write
+    def renew(self, name: str, due: datetime, owner: str, lease: float = 60) -> bool:
+        return super().renew(name, due, owner, lease)
+
+    @write
+    def give_back(self, name: str, due: datetime, owner: str, delay: float = 0) -> bool:
+        return super().give_back(name, due, owner, delay)
+
+
 def test_a_schedule_forgets_no_job() -> None:
     def holds(cluster: Cluster) -> bool:
         schedule = cluster.node.store.databases.enter
@@ -52,4 +65,4 @@ def test_a_schedule_forgets_no_job() -> None:
         claimed |= set(schedule("schedule.next_starts").live_keys())
         return asleep | awake == runs and not asleep & awake and claimed <= runs
 
-    fuzz(Schedule, values=VALUES, invariant=holds, examples=examples(100))
+    fuzz(Owned, values=VALUES, invariant=holds, examples=examples(100))

@@ -100,19 +100,23 @@ def test_a_handlers_entry_of_level_11_finds_no_nan() -> None:
 
 
 @pytest.mark.parametrize("method", ["values", "keys", "items", "count", "page", "page_items"])
-def test_a_lone_bound_needs_its_name(method: str) -> None:
-    with pytest.raises(TypeError, match=r"write by_customer\[value\].values\(\)"):
-        shop()(lambda m: getattr(m.by_customer, method)(ANN))
-    with pytest.raises(TypeError, match="has two bounds"):
-        shop()(lambda m: getattr(m.by_customer, method)(ANN, low=ANN))
+@pytest.mark.parametrize("level", [12, LEVEL])
+def test_bounds_need_their_names(method: str, level: int) -> None:
+    run = shop(level)
+    for given, named in [([ANN], {}), ([ANN, BOB], {}), ([ANN], {"high": BOB}), ([None, BOB], {})]:
+        with pytest.raises(TypeError, match=r"write by_customer\[value\].values\(\)"):
+            run(lambda m, given=given, named=named: getattr(m.by_customer, method)(*given, **named))
 
 
-def test_two_bounds_are_a_range_without_their_names() -> None:
-    run = shop()
-    named = run(lambda m: m.by_customer.keys(low=ANN, high=ANN))
-    assert 0 < len(named) < run(lambda m: m.by_customer.count())
-    assert run(lambda m: m.by_customer.keys(ANN, ANN)) == named
-    assert run(lambda m: m.by_customer.keys(ANN, high=ANN)) == named
+def test_a_handlers_entry_has_two_positional_bounds_only_below_level_13() -> None:
+    old, new = shop(12), shop(13)
+    old.store.tracker.is_applying = new.store.tracker.is_applying = True
+    assert old.directly(lambda m: m.by_customer.keys(ANN, ANN)) == ["open", "sent"]
+    assert old.directly(lambda m: m.by_customer.keys(ANN, high=ANN)) == ["open", "sent"]
+    with pytest.raises(TypeError, match="no lone positional value"):
+        old.directly(lambda m: m.by_customer.keys(ANN))
+    with pytest.raises(TypeError, match="no positional values"):
+        new.directly(lambda m: m.by_customer.keys(ANN, ANN))
 
 
 def test_a_handlers_entry_of_level_11_keeps_its_results() -> None:

@@ -22,3 +22,18 @@ def test_a_number_of_numpy_can_be_a_key() -> None:
     run = Bench(machine({"t": dict[int, float]}))
     run(lambda m: m.t.update({numpy.int64(3): numpy.mean([1, 2])}))
     assert repr(run(lambda m: m.t.copy())) == "{3: 1.5}"
+
+
+def test_a_write_can_copy_redis_keys_until_level_13() -> None:
+    def copy(level: int) -> list[int]:
+        run = Bench(machine({"prices": dict[str, int], "rows": list[list[int]]}), level=level)
+        run.node.data.update(prices={"pen": 3}, rows=[[at] for at in range(2000)])
+        run(lambda m: setattr(m, "prices", run.node.data["prices"]))
+        run(lambda m: setattr(m, "rows", run.node.data["rows"]))
+        with pytest.raises(RuntimeError, match="may change data"):
+            run(lambda m: run.node.data["rows"][0].append(1))
+        return run(lambda m: [m.prices["pen"], *m.rows[-1]])
+
+    assert copy(12) == [3, 1999]
+    with pytest.raises(RuntimeError, match="cannot read the Redis key 'prices'"):
+        copy(13)
