@@ -73,6 +73,19 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
     return sum(reach.checksums) % (2**32 - 1) + 1
 
 
+def logic_of(function: Callable[..., object], machine: type) -> int:
+    """Return a checksum of the functions and constants that a function reaches, or 0 for none.
+
+    Unlike `reach_of`, it leaves out the fields of classes, which may change for other reasons.
+    """
+    reach = LogicReach(package(machine.__module__), machine)
+    for wrapped in unwrapped(bare(function)):
+        reach.add_definition(wrapped)
+    reach.add_value(machine)
+    reach.finish()
+    return sum(reach.checksums) % 2**32
+
+
 def _decorated(function: Any) -> list[FunctionType | type]:
     """The program's functions in a stack of decorators, innermost first, if all have their source.
 
@@ -198,6 +211,16 @@ class Reach:
         is_new = key not in self._seen
         self._seen.add(key)
         return is_new
+
+
+class LogicReach(Reach):
+    """Counts only those parts of a class that are methods, and are called by name."""
+
+    def _add_class(self, kind: type) -> None:
+        if (tree := _class_tree(kind)) is not None:
+            scope = Scope(kind.__module__, is_record=kind not in self._machine_bases)
+            methods = (node for node in tree.body if isinstance(node, FUNCTIONS))
+            self._members += [(node.name, node, scope) for node in methods]
 
 
 class Resolver(ast.NodeTransformer):

@@ -207,6 +207,7 @@ CLOSED_KEYS: Final = 13  # a machine's write cannot read Redis keys, unless a ha
 # In a write that a handler calls, an index takes no positional bounds, `Limits` no negative amount,
 # and `Schedule` renews or takes back no claim without an owner.
 SAFE_ARGUMENTS: Final = 13
+RECORDED_OPTIONS: Final = 13  # the catalog has the options of records, and the unique indexes
 DEEP_REPAIRS: Final = 13  # a repair keeps the unnamed parts of an inner record or dict
 # A plain handler's outcome is the digest of its net changes. We cannot compute the outcomes of
 # earlier levels, and so neither record nor compare them (`_server.digests.old_levels`).

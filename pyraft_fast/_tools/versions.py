@@ -108,7 +108,6 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         yield f"with {program}:"
         yield from (f"  {line}" for line in forecast["changes"])
         yield from (f"  COST: {line}" for line in forecast["costs"])
-        yield from (f"  WARNING: {line}" for line in forecast["warnings"])
         yield from (f"  REFUSED: {line}" for line in forecast["refused"])
-        if not (forecast["changes"] or forecast["warnings"] or forecast["refused"]):
+        if not (forecast["changes"] or forecast["refused"]):
             yield "  the data need no migration"

@@ -401,8 +401,8 @@ class Cluster:
     def plan(self, *machines: type[Machine]) -> dict[str, list[Any]]:
         """Check a release as `pyraft-fast versions --program` does, and change nothing.
 
-        Pass all machines of that release. It passes if the list "refused" is empty. "changes",
-        "costs" and "warnings" have further lines, and "plan" has the verdict on each path.
+        Pass all machines of that release. It passes if the list "refused" is empty. "changes" and
+        "costs" have further lines, and "plan" has the verdict on each path.
         """
         with self._lock:
             with contextlib.suppress(CommandError):  # as in `upgrade`

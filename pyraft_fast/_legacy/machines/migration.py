@@ -10,7 +10,7 @@ from pyraft_fast.machines._versions import call_verdicts, field_verdicts
 from pyraft_fast.machines._versions.converters import converted, like_a_command
 from pyraft_fast.machines._versions.migrate_write import reporting_errors, swap_renamed
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Severity, reasons_in
+from pyraft_fast.machines._versions.verdicts import refusals_in
 
 
 def replay_switch(transition: Transition, items_max: int) -> None:
@@ -39,7 +39,7 @@ def replay_switch(transition: Transition, items_max: int) -> None:
             *field_verdicts.compare(transition, is_final=True),
             *call_verdicts.compare_timers(transition, is_final=True, passed_on=set()),
         ]
-        for reason in reasons_in(verdicts, Severity.REFUSED):
+        for reason in refusals_in(verdicts):
             raise CommandError(reason)
         transaction.commit()
         is_done = True

@@ -29,8 +29,6 @@ from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.registry import Registry
-from pyraft_fast.machines._versions.schema import OPTIONAL
-from pyraft_fast.machines._versions.verdicts import Severity, reasons_in
 
 DEFINITIONS_SHOWN: Final = 10
 
@@ -69,16 +67,15 @@ def forecast(
     rollout: HandlerRollout | None = None,
     progress: Progress = ignored,
 ) -> dict[str, list[Any]]:
-    """Return the "plan" as data, and the lines "changes", "costs", "warnings" and "refused".
+    """Return the "plan" as data, and the lines "changes", "costs" and "refused".
 
     `store` holds the backup, and is migrated in place. `machines` has the new program's lineages.
     `offers` has that program's versions of each write command, with the preferred one first.
     """
-    changes, warnings, refused = _handlers(store, machines, offers, rollout or HandlerRollout())
+    changes, refused = _handlers(store, machines, offers, rollout or HandlerRollout())
     found = machine_forecast(store, machines, progress)
     return found | {
         "changes": changes + found["changes"],
-        "warnings": warnings + found["warnings"],
         "refused": refused + found["refused"],
     }
 
@@ -92,17 +89,16 @@ def machine_forecast(
     rehearsal = Rehearsal(store, machines, progress)
     rehearsal.run()
     changes += [line for plan in rehearsal.plans for line in plan.lines()]
-    verdicts = [verdict for plan in rehearsal.plans for verdict in plan.verdicts]
-    warnings = [*reasons_in(verdicts, Severity.NOTE), *rehearsal.warnings]
     # No node would start with these mistakes.
     mistakes = refusal_of_machines(lineage.newest.shape.kind for lineage in machines.in_order())
     return {
         "plan": [plan.as_data() for plan in rehearsal.plans],
         "changes": changes,
         "costs": [*(cost for plan in rehearsal.plans for cost in plan.costs), *rehearsal.costs],
-        "warnings": [*dict.fromkeys(warnings)],
+        "warnings": [],  # there are none, but deploy scripts look this key up
         "refused": [
             *dict.fromkeys(rehearsal.failures),
+            *(reason for plan in rehearsal.plans for reason in plan.refusals),
             *machines.misfit_timers(),
             *mistakes.splitlines(),
         ],
@@ -118,7 +114,6 @@ class Rehearsal:
         self._machines = machines
         self.plans: list[MachinePlan] = []
         self.costs: list[str] = []
-        self.warnings: list[str] = []
         self.failures: list[str] = []
         self._unfinished: dict[str, MachinePlan] = {}  # the latest of each machine
         self._has_migrated = False
@@ -133,7 +128,6 @@ class Rehearsal:
             if release and not (lineage.conflict and lineage.next):
                 self._begin(Plan(lineage, release))
         for lineage in lineages:
-            unfilled = [*_unfilled(lineage)]
             try:
                 self._migrate(lineage)
             except CommandError as error:
@@ -141,7 +135,6 @@ class Rehearsal:
                 if lineage.next:
                     self._begin(Plan(lineage, lineage.next))
             else:
-                self.warnings += [*unfilled, *_duplicates(lineage)]
                 self.failures += _unreadable(lineage, self._progress)
         for plan in self._unfinished.values():
             plan.finish(self._has_migrated)
@@ -174,26 +167,13 @@ class Rehearsal:
                 # A generated default, such as a random id, would differ in every read until it is
                 # stored. `awaits_defaults` says whether an item still lacks one.
                 if lineage.newest.awaits_defaults():
-                    self.warnings.append(
+                    self.costs.append(
                         f"{lineage.name} has a new field with a generated default, so reads of old "
                         "items wait until it is stored. If they may share one value, use "
                         "`Stored(missing=...)`"
                     )
             self._machines.apply(None, words)  # None takes the place of the node
             raise_old_level(self._store)  # it may have waited for this step
-
-
-def _unfilled(lineage: Lineage) -> Iterator[str]:
-    """Warn of each field whose old items the running release has not finished filling."""
-    entry = lineage.entry
-    for name in sorted(entry.schema.keys() & {*lineage.newest.with_defaults} - {*entry.complete}):
-        # In a schema, the name of a field with a default ends in "?" (OPTIONAL). Searching the repr
-        # finds one at any depth. Without one, or without data, there is nothing to fill.
-        if f"{OPTIONAL}':" in repr(entry.schema[name]) and lineage.holds(name, entry.schema):
-            yield (
-                f"{lineage.name}.{name} is still being filled with the running release's defaults. "
-                "If this one changes a default, wait for that to end, or old items may get it"
-            )
 
 
 def _unreadable(lineage: Lineage, progress: Progress) -> Iterator[str]:
@@ -238,32 +218,15 @@ def _unreadable(lineage: Lineage, progress: Progress) -> Iterator[str]:
             )
 
 
-def _duplicates(lineage: Lineage) -> Iterator[str]:
-    """Warn of each unique index that the stored items violate already."""
-    machine, transaction = lineage.newest.machine, lineage.transaction
-    for name in (name for name, index in lineage.newest.shape.indexes.items() if index.unique):
-        transaction.begin(name, True, False)
-        try:
-            # Each pair has two items with the same indexed value.
-            pairs = [*vars(machine)[name]._binding.duplicates()]
-        finally:
-            transaction.end()
-        if pairs:
-            yield (
-                f"{lineage.name}.{name} is unique, but {len(pairs):,} items repeat another, such "
-                f"as {pairs[0][0]!r:.100} and {pairs[0][1]!r:.100}; they stay"
-            )
-
-
 def _handlers(
     store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout
-) -> tuple[list[str], list[str], list[str]]:
-    """The changes to the write handlers, the warnings, and the writes that would be refused.
+) -> tuple[list[str], list[str]]:
+    """The changes to the write handlers, and the writes that would be refused.
 
     Every node runs a handler, so it is available only while all nodes have one version in common.
     `can` says whether the new program has the agreed version.
     """
-    changes, warnings, refused = [], [], []
+    changes, refused = [], []
     agreed = store.agreement.commands
     for name in sorted(agreed.keys() | offers.keys()):
         handler = agreed.get(name)
@@ -275,7 +238,7 @@ def _handlers(
             changes.append(f"{name} is new, and can be called once all nodes have it")
         elif not isinstance(handler, HandlerVersion):
             # In place of a version, the agreement names the nodes that lack the handler's code.
-            warnings.append(f"{name} is refused already, until all nodes have the same code for it")
+            changes.append(f"{name} is refused already, until all nodes have the same code for it")
         elif not (can(offers[name], handler) or rollout.can_fall_back(name, offers[name])):
             difference, remedy = _explain(name, handler, offers[name][0], rollout)
             if rollout.is_single_node:  # It never runs beside the earlier code.
@@ -284,7 +247,7 @@ def _handlers(
                 refused.append(f"{difference}, so it is unavailable during the rollout. {remedy}")
         elif (version := offers[name][0].version) != handler.version:
             changes.append(f"{name} goes from version {handler.version} to {version}")
-    return changes, warnings, refused
+    return changes, refused
 
 
 def _explain(

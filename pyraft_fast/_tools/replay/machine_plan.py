@@ -15,11 +15,12 @@ from pyraft_fast._tools.replay.progress import Progress
 from pyraft_fast._tools.replay.survey import Tally, survey
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.catalog import stores_of
+from pyraft_fast.machines._versions.field_verdicts import old_values
 from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.schema import TABLE, field_of_path, record_fields
 from pyraft_fast.machines._versions.stored_paths import FieldData
 from pyraft_fast.machines._versions.stores import size_of
-from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict
+from pyraft_fast.machines._versions.verdicts import Fate, Verdict, accepting
 
 ITEM_BYTES: Final = 130  # that an item takes in a spare store, beside its key and its value
 REWRITTEN: Final = Fate.CONVERTED, Fate.MIGRATED
@@ -44,6 +45,7 @@ class MachinePlan:
         self.machine = transition.lineage.name
         self.rows: list[Row] = []
         self.costs: list[str] = []
+        self.refusals: list[str] = []  # those that only a pass over the values finds
         self._old_stores = self._stores()
 
     def _public_paths(self, field: str) -> set[str]:
@@ -190,7 +192,7 @@ class MachinePlan:
         return found
 
     def _row(self, verdict: Verdict, tally: Tally, has_migrated: bool) -> Row:
-        path, fate = verdict.path, verdict.fate
+        fate = verdict.fate
         if fate is Fate.NEW and tally.before:
             return self._occupied(verdict, tally)
         if fate is Fate.NEW and has_migrated and tally.is_filled:
@@ -198,20 +200,14 @@ class MachinePlan:
         elif fate is Fate.NEW:
             return Row(verdict, 0, f"starts as {tally.new_example}" if tally.after else "")
 
-        if fate is Fate.DELETED and "." in path and not (tally.before or verdict.reasons):
-            reason = (
-                f"drops names {path}, but no item of {self.machine} has that field. It is "
-                "misspelled, or deleted already"
-            )
-            return Row(verdict._replace(severity=Severity.NOTE, reasons=[reason]))
         if fate is Fate.KEPT:
             return Row(verdict)
         if fate is Fate.EMPTY:
             return Row(verdict, tally.unset, f"{_items(tally.unset)}, all null")
         if fate is Fate.OLD_DEFAULT:
             return Row(verdict, tally.after, f"stays {tally.new_example}")
-        if verdict.reasons and verdict.severity is Severity.NONE:
-            return Row(verdict, tally.before, ", ".join(verdict.reasons))
+        if verdict.detail:
+            return Row(verdict, tally.before, verdict.detail)
         if verdict.fate in REWRITTEN:
             return self._rewritten(verdict, tally)
         return _counted(verdict, tally.before, tally.old_example)
@@ -232,18 +228,14 @@ class MachinePlan:
         """The row of a new field under whose name there are values already."""
         path = verdict.path
         detail = f"{_items(tally.before)} with a value already, such as {tally.old_example}"
-        reason = (
-            f"{self.machine}.{path} is new, but has {detail}. Such values are from a release that "
-            "only some nodes have had, or from keys that a caller has added. To delete them, "
-            f"first deploy a release that lacks the field and has drops=[{path!r}]"
-        )
-        severity = max(verdict.severity, Severity.NOTE)
-        verdict = verdict._replace(severity=severity, reasons=[*verdict.reasons, reason])
+        # A node cannot tell these from the values that its own release stores during the rollout.
+        if not self._transition.accepts(old_values(path)):
+            self.refusals.append(
+                f"{self.machine}.{path} is new, but has {detail}. If they mean the same, as those "
+                f"of a node with this release do, {accepting(old_values(path))}. To delete them, "
+                f"first deploy a release that lacks the field and has drops=[{path!r}]"
+            )
         return Row(verdict, tally.before, detail)
-
-    @property
-    def verdicts(self) -> list[Verdict]:
-        return [row.verdict for row in self.rows]
 
     def lines(self) -> Iterator[str]:
         """The table of all that is not kept as it is."""

@@ -280,6 +280,9 @@ class Machine:
 
     `since` is the default for all commands of the class, including inherited ones; see `write`. A
     command whose meaning has changed later states its own.
+
+    `accepts` lists the differences from the stored data that you know to be harmless, such as
+    "old values of orders[].discount". The refusal of a release quotes the text to put there.
     """
 
     machine_name: ClassVar[str]
@@ -287,6 +290,7 @@ class Machine:
     machine_since: ClassVar[int | None]
     machine_earlier: ClassVar[Sequence[type[Machine]]]
     machine_drops: ClassVar[Sequence[str]]
+    machine_accepts: ClassVar[Sequence[str]]
 
     # The node sets these on the instance that it makes. `_work` is the running command's
     # transaction, and `_fields` holds the fields that are not dicts. `_random` and `_others`
@@ -309,6 +313,7 @@ class Machine:
         earlier: Sequence[type[Machine]] = (),
         drops: Sequence[str] = (),
         since: int | None = None,
+        accepts: Sequence[str] = (),
         **kwargs: Any,
     ) -> None:
         super().__init_subclass__(**kwargs)
@@ -318,6 +323,7 @@ class Machine:
         cls.machine_since = since
         cls.machine_earlier = tuple(earlier)
         cls.machine_drops = (drops,) if isinstance(drops, str) else tuple(drops)
+        cls.machine_accepts = (accepts,) if isinstance(accepts, str) else tuple(accepts)
         # Half of the limit is left for the method's part of a command's name, as in "orders.add".
         if not _NAME.fullmatch(cls.machine_name) or len(cls.machine_name) > NAME_LENGTH_MAX // 2:
             raise ConfigError(

@@ -4,8 +4,6 @@
 which has the entries.
 """
 
-from collections.abc import Iterator
-from itertools import pairwise
 from typing import Any
 
 from pyraft_fast.machines._indexes.entries import Entries, Layout, count_equal, fields_of_bound
@@ -116,21 +114,7 @@ class IndexBinding:
                 if not isinstance(value, str) and self.refuses_mistakes():
                     raise TypeError(f"{problem}. If you mean that order, pass the bound as a str")
 
-    def duplicates(self) -> Iterator[tuple[Any, Any]]:
-        """Yield the keys of neighbouring items with equal fields. Call it inside a command.
-
-        Even a unique index can have some, if they were stored before it was declared. We look only
-        at the stored items, without any uncommitted changes. So no index has to be built.
-        """
-        indexer, table = self.indexer, self.indexer.table
-        first_names: dict[bytes, str] = {}  # by the sort keys of their fields
-        repeated: dict[bytes, list[str]] = {}
-        for name in dict.keys(table.data):
-            stored = table.committed_value(name)
-            for prefix in indexer.entries_of_stored(self.entries, name, stored, b""):
-                first = first_names.setdefault(prefix, name)
-                if first != name and not prefix.startswith(TOP):  # any number may have None
-                    repeated.setdefault(prefix, [first]).append(name)
-
-        for prefix in sorted(repeated):
-            yield from pairwise(map(table.key_of, sorted(repeated[prefix], key=indexer.end_of)))
+    def unique_prefixes(self, name: str, stored: Any) -> list[bytes]:
+        """The sort keys that a stored value may share with no other, if the index is unique."""
+        prefixes = self.indexer.entries_of_stored(self.entries, name, stored, b"")
+        return [prefix for prefix in prefixes if not prefix.startswith(TOP)]  # any may have None

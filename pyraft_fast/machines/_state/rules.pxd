@@ -8,4 +8,4 @@ cdef class MachineRules:
     cdef readonly bint undoes_swallowed_waits, forgets_removed_expiries, keeps_unknown
     cdef readonly bint records_secrets, has_bookmarks, records_history, refuses_mistakes
     cdef readonly bint has_safe_arguments
-    cdef readonly bint has_exact_types, has_repairs, has_deep_repairs
+    cdef readonly bint has_exact_types, has_repairs, has_deep_repairs, records_options

@@ -63,6 +63,8 @@ class MachineRules:
         self.has_bookmarks = level >= rules.BOOKMARKS
         # A catalog entry has a history. Earlier releases would drop it when they apply a step.
         self.records_history = level >= rules.CATALOG_HISTORY
+        # That history has the options of records, the unique indexes, and a migration's helpers.
+        self.records_options = level >= rules.RECORDED_OPTIONS
         # Even a command that every node runs fails for a likely mistake.
         self.refuses_mistakes = level >= rules.REFUSED_MISTAKES
         # A dict behind an alias may be a table, and a `Final` field follows its class.

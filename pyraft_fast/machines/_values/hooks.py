@@ -33,6 +33,7 @@ from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.notices import warn_underived
 from pyraft_fast.machines._values.record_classes import (
+    caches_hash,
     has_fields_in_dict,
     post_init_of,
     takes_init_vars,
@@ -68,9 +69,17 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         return lambda fields: tuple.__new__(cls, fields.values())
     if issubclass(cls, msgspec.Struct):
         return lambda fields: cls(**fields)
+    make: Any = partial(new_object_with if has_fields_in_dict(cls) else new_object, cls)
     if hook and not takes_init_vars(cls):  # `InitVar`s are not stored, so such a hook cannot run
-        return partial(_rebuild_derived, cls, hook)
-    return partial(new_object_with if has_fields_in_dict(cls) else new_object, cls)
+        make = partial(_rebuild_derived, cls, hook)
+    return partial(_with_hash_cache, make) if caches_hash(cls) else make
+
+
+def _with_hash_cache(make: Callable[[dict[str, Any]], Any], fields: dict[str, Any]) -> Any:
+    """An instance of an attrs class with `cache_hash`, whose `__init__` would set this."""
+    record = make(fields)
+    object.__setattr__(record, "_attrs_cached_hash", None)
+    return record
 
 
 def _member_with(cls: type[Enum], fields: dict[str, Any]) -> Enum:

@@ -37,6 +37,7 @@ from pyraft_fast.machines._values.codecs import (
 from pyraft_fast.machines._values.opaque import Opaque
 from pyraft_fast.machines._values.opaque_records import names_by_alias
 from pyraft_fast.machines._values.rare_codecs import OpenDict
+from pyraft_fast.machines._values.records import RecordField
 from pyraft_fast.machines._values.two_formats import TwoFormats
 
 # These decide the paths in stored catalogs, so they must not change. The second limit keeps the
@@ -160,6 +161,18 @@ def places_in(root: Codec, as_release_0_8: bool = False) -> Iterator[tuple[str, 
             pending += [
                 (label + edge.label, edge.codec, outer) for edge in reversed(edges_of(codec))
             ]
+
+
+def fields_at(codec: Codec, path: str) -> Iterator[RecordField]:
+    """Yield the field at a path like ".lines[].note". Each alternative of a union may have one."""
+    for at, edge in enumerate(edges_of(codec)):
+        rest = path.removeprefix(edge.path)
+        if not path.startswith(edge.path) or rest[:1] not in ("", ".", "["):
+            continue
+        if rest:
+            yield from fields_at(edge.codec, rest)
+        elif isinstance(codec, RecordCodec) and at < len(codec.fields):
+            yield codec.fields[at][0]
 
 
 def spellings_of(root: Codec, given: str) -> dict[str, bool]:

@@ -26,6 +26,12 @@ def is_frozen(cls: Any) -> bool:
     return issubclass(cls, tuple) or bool(params and params.frozen)
 
 
+def caches_hash(cls: Any) -> bool:
+    """Whether an attrs class has `cache_hash`."""
+    properties = getattr(cls, "__attrs_props__", None)
+    return properties is not None and properties.hashability.name == "HASHABLE_CACHED"
+
+
 def has_custom_output(cls: Any) -> bool:
     """Whether a class customizes its output, so that Redis clients must not get its raw fields."""
     # msgspec leaves out the private fields of an attrs class when it writes one.

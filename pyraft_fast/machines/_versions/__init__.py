@@ -34,22 +34,22 @@ Size decides only how the result travels, since a node must not pause for long:
     a large `migrate`    runs in a child process, and its result goes ahead in pages (`export`).
                          It may have read anything, so the machine takes no writes meanwhile
 
-Three rules for every release
------------------------------
+Four rules for every release
+----------------------------
 1. The catalog records which migrations have run, so that none runs twice or never (`history`).
 2. All that is stored or sent has a schema, and one comparison (`evolution`, `command_schemas`).
 3. A stored value that would be unreadable or read differently fails the release, whatever that
    declares (`evidence`).
+4. A difference passes or is refused, with no warning in between. The small changes in
+   docs/changing.md pass. A few others do once the class names them in `accepts`.
 
 The other modules
 -----------------
-    describing a class     release, class_chain, description, schema, labels, call_types,
-                           opaque_contents
-    comparing types        compatibility, losses, strict_comparison, alignment, carry_over
+    describing a class     release, class_chain, description, schema, labels, call_types, options
+    comparing types        compatibility, losses, alignment, carry_over
     judging a release      plan, transition, verdicts, the modules `*_verdicts`, stored_paths
     on every node          registry, lineage, view_setup, admission, steps, timer_reads
-    the leader's jobs      driver, recording, history_recording, completion_jobs, migration_job,
-                           rendezvous
+    the leader's jobs      driver, recording, completion_jobs, migration_job, rendezvous
     computing new values   migration, migrate_write, converters, completion
     messages               annotation_advice, problems, status
 

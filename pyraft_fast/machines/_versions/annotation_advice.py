@@ -7,13 +7,15 @@ that is a rename. The author should be able to paste the answer from the message
     subject: Annotated[str, Stored(name="subject")]    it is a new one
 """
 
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
 from itertools import count
 from typing import Final
 
-from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._values.places import fields_at
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.losses import Cause, Loss, undeclared, unstored
 from pyraft_fast.machines._versions.schema import Type
-from pyraft_fast.machines._versions.strict_comparison import undeclared, unstored
 
 # Our suggested annotations come from the schema, which knows no limits or validators.
 KEEP_LIMITS: Final = " (keep any limits and validators in that annotation)"
@@ -23,31 +25,57 @@ PYTHON_NAMES: Final = {
 }  # fmt: skip
 
 
+# Takes a field's path, and returns its name in the program if it has a `Stored(name=...)`, or "".
+type Stated = Callable[[str], str]
+
+
+def none_stated(path: str) -> str:
+    """The `Stated` of a type whose annotations do not matter."""
+    return ""
+
+
+def stated_in(form: ValueType, start: str) -> Stated:
+    """The annotations of a type whose paths begin with `start`."""
+
+    def own_name(path: str) -> str:
+        fields = fields_at(form.codec, path.removeprefix(start))
+        return min((field.own_name for field in fields), default="")
+
+    return own_name
+
+
+def is_stated_new(path: str, stated: Stated) -> bool:
+    """Whether `Stored` calls a field new, by giving it its own name or that with a number.
+
+    Any other name may be a mistake. If `title` became `subject` and then `topic`, its data are
+    still under "title", and `Stored(name="subject")` on `topic` would hide them.
+    """
+    # A `Struct` with `rename="camel"` knows its `is_open` as "isOpen".
+    own, given = (name.lower().replace("_", "") for name in (stated(path), last_name(path)))
+    return bool(own and re.fullmatch(rf"{re.escape(own)}\d*", given))
+
+
 class AnnotationAdvice:
     """Suggests annotations that do not collide with the data of removed fields.
 
-    `left_behind` has the types of those fields, by path. `stated` maps each name in a
-    `Stored(name=...)` to the attribute that has this annotation. Paths end with stored names.
+    `left_behind` has the types of those fields, by path. Paths end with stored names.
     """
 
-    def __init__(self, left_behind: Mapping[str, Type], stated: Mapping[str, str]) -> None:
+    def __init__(self, left_behind: Mapping[str, Type], stated: Stated) -> None:
         self._left_behind = left_behind
         self._stated = stated
 
     def possible_rename(
-        self, old_path: str, new_path: str, new: Type, *, could_hold: bool, is_ambiguous: bool
+        self, old_path: str, new_path: str, new: Type, *, is_ambiguous: bool
     ) -> Loss:
         """Return the loss for a removed field that may live on as the new one.
 
-        `could_hold` says that the type `new` fits the old data, and `is_ambiguous` that other pairs
-        of fields are possible too.
+        `is_ambiguous` says that other pairs of fields are possible too.
         """
         attribute_path = self._with_attribute(new_path)
         attribute = last_name(attribute_path)
         old_name = f'name="{last_name(old_path)}"'
-        if not could_hold:
-            advice = f"its new type takes a migration; if {attribute} is a new field"
-        elif is_ambiguous:  # a line for the wrong field would swap their data
+        if is_ambiguous:  # a line for the wrong field would swap their data
             advice = f"give its new name `Stored({old_name})`; if {attribute} is a new field"
         else:
             advice = f"declare `{_declaration(attribute, new, old_name)}`; if that is another field"
@@ -61,7 +89,7 @@ class AnnotationAdvice:
         return undeclared(old_path)._replace(cause=Cause.RENAMED, advice=advice, other=new_path)
 
     def name_is_taken(self, path: str, new: Type, cause: Cause) -> Loss:
-        """Return the loss for a new field under whose name lie data of another type."""
+        """Return the loss for a new field under whose name a removed one has left data."""
         attribute_path = self._with_attribute(path)
         line = _declaration(attribute_path, new, f'name="{self._unused_name(attribute_path)}"')
         problem = f"{path} still holds the {' | '.join(self._left_behind[path])} of a removed field"
@@ -70,7 +98,7 @@ class AnnotationAdvice:
     def _with_attribute(self, path: str) -> str:
         """Replace the stored name at the end of a path by the field's name in the program."""
         stored_name = last_name(path)
-        return path.removesuffix(stored_name) + self._stated.get(stored_name, stored_name)
+        return path.removesuffix(stored_name) + (self._stated(path) or stored_name)
 
     def _unused_name(self, path: str) -> str:
         """The field's name with a number, under which no removed field has left data."""

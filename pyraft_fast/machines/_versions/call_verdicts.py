@@ -15,6 +15,7 @@ from pyraft_fast.machines._versions.command_schemas import (
 from pyraft_fast.machines._versions.compatibility import (
     call_losses,
     is_former_command,
+    shifted_calls,
     timer_losses,
 )
 from pyraft_fast.machines._versions.evidence import Check
@@ -53,9 +54,9 @@ def _command(transition: Transition, name: str, old: CommandSchema) -> Verdict:
     method, new = release.shape.methods[name], release.current.commands[name]
     if not method.serves(transition.old_version or release.version):
         reason = f"callers of version {transition.old_version} are refused"
-        return Verdict(path, Fate.CHANGED, reasons=[reason])
+        return Verdict(path, Fate.CHANGED, detail=reason)
 
-    losses = call_losses(release, name, entry)
+    losses = [*call_losses(release, name, entry), *shifted_calls(release, name, entry)]
     changes: list[Loss] = []
     # Within a version, only timers can call an internal write with another release's arguments.
     if old != new and (transition.is_migration or not method.is_internal):
@@ -77,7 +78,7 @@ def _command(transition: Transition, name: str, old: CommandSchema) -> Verdict:
         advice = loss.advice or "undo that"
         return refused(path, f"{problem}. {advice[0].upper()}{advice[1:]}, or else {other}")
     if changes:
-        return Verdict(path, Fate.CHANGED, reasons=["old callers may get an error"])
+        return Verdict(path, Fate.CHANGED, detail="old callers may get an error")
     return Verdict(path, Fate.KEPT)
 
 

@@ -6,7 +6,7 @@ needs such answers to read the data with its own class, and the leader to record
 """
 
 from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.compatibility import field_losses, rewritten_strings
+from pyraft_fast.machines._versions.compatibility import field_losses, reshapings
 from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import alternatives_by_path
@@ -101,8 +101,8 @@ def is_rollback(release: Release, entry: CatalogEntry) -> bool:
     """Whether a class has been recorded before, so that deploying it is a rollback."""
     if not entry.former:
         return False
-    # A schema calls both `str` and `HttpUrl` "str". So a class that changes one into the other
-    # keeps its checksum, but would rewrite stored strings, and is no rollback.
-    if any(rewritten_strings(release, name, entry) for name in release.description.texts):
+    # A class that changes `str` into `HttpUrl`, or gives an array a tag, keeps its checksum. It
+    # would read the stored values differently, and so is no rollback.
+    if any(reshapings(release, name, entry) for name in release.description.texts):
         return False
     return release.description.checksum in entry.former or release.legacy_checksum in entry.former

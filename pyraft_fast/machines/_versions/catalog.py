@@ -96,7 +96,12 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def recorded_class(self) -> tuple[Any, ...]:
-        return self.version, self.schema, self.labels
+        return self.version, self.schema, self.labels, self.history
+
+    @property
+    def has_options(self) -> bool:
+        """Whether the class was recorded with all that level 13 compares."""
+        return self.history is not None and self.history.options is not None
 
     @property
     def schema_with_removed(self) -> Schema:

@@ -5,12 +5,18 @@ older client or of a waiting timer arrives as a fee. And if `euros` becomes `cen
 knows whether an old 9 is still right.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final
 
 from pyraft_fast.machines._classes.method import Method
-from pyraft_fast.machines._versions.annotation_advice import declaration_apart, last_name
-from pyraft_fast.machines._versions.evolution import Evolution, is_stated_new
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.annotation_advice import (
+    declaration_apart,
+    is_stated_new,
+    last_name,
+    stated_in,
+)
+from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.history import CommandSchema
 from pyraft_fast.machines._versions.labels import labels, numbered, relabelings
 from pyraft_fast.machines._versions.losses import Cause, Loss
@@ -55,7 +61,7 @@ def argument_losses(
             problem = f"{command} takes {name} in place of {old_name}"
             yield Loss(Cause.RENAMED, command, problem, f"If it means the same, declare `{line}`")
         problem = f"{command} takes another type for {name}"
-        yield from _type_losses(problem, name, before, after, parameter.form.traits.stated)
+        yield from _type_losses(problem, name, before, after, parameter.form)
 
 
 def answer_losses(
@@ -63,8 +69,8 @@ def answer_losses(
 ) -> Iterator[Loss]:
     """Yield how a caller that expects the answer of `old` would refuse or misread that of `new`."""
     yield from relabelings(command, old.answer_labels, new.answer_labels, "sent")
-    problem, stated = f"{command} returns another type", method.answer.traits.stated
-    yield from _type_losses(problem, "answer", old.answer, new.answer, stated)
+    problem = f"{command} returns another type"
+    yield from _type_losses(problem, "answer", old.answer, new.answer, method.answer)
 
 
 def is_silent(loss: Loss) -> bool:
@@ -72,9 +78,7 @@ def is_silent(loss: Loss) -> bool:
     return loss.cause in (Cause.RENAMED, Cause.REINTERPRETED)
 
 
-def _type_losses(
-    problem: str, where: str, old: Type, new: Type, stated: Mapping[str, str]
-) -> Iterator[Loss]:
+def _type_losses(problem: str, where: str, old: Type, new: Type, form: ValueType) -> Iterator[Loss]:
     if old == new or "Any" in old or "Any" in new:  # Any says nothing about the values
         return
     declared = alternatives_by_path(where, new)
@@ -83,12 +87,13 @@ def _type_losses(
         if NUMBERS.intersection(before) and after & TIMES and not after & NUMBERS:
             yield Loss(Cause.REINTERPRETED, path, f"{problem}, and would read a number as seconds")
 
-    evolution = Evolution({}, stated, ())
+    stated = stated_in(form, where)
+    evolution = Evolution(stated=stated)
     evolution.compare(where, old, new)
     unstated = {
         path: described
         for path, described in evolution.added.items()
-        if not is_stated_new(last_name(path), stated)
+        if not is_stated_new(path, stated)
     }
     if evolution.removed and unstated:
         gone, came = min(evolution.removed), min(unstated)
@@ -97,6 +102,6 @@ def _type_losses(
             f"field, declare `{declaration_apart(came, unstated[came])}`"
         )
         yield Loss(Cause.RENAMED, gone, f"{problem}, with {came} in place of {gone}", advice)
-    elif evolution.losses:
+    elif evolution.losses or any(one.cause is Cause.NO_MEMBER for one in evolution.doubts):
         is_moved = any(loss.cause is Cause.REINTERPRETED for loss in evolution.losses)
         yield Loss(Cause.REINTERPRETED if is_moved else Cause.RESHAPED, where, problem)

@@ -5,7 +5,10 @@ rollout, old callers still send some. The earlier class may be gone, so we compa
 `entry`. No function here looks at the data, so losses are reported even for an empty field.
 """
 
+from functools import partial
+
 from pyraft_fast._store.timer_holds import TIMER_FIELDS
+from pyraft_fast.machines._versions.annotation_advice import Stated, stated_in
 from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key, checksum
 from pyraft_fast.machines._versions.command_schemas import argument_losses
 from pyraft_fast.machines._versions.evolution import Evolution
@@ -16,10 +19,10 @@ from pyraft_fast.machines._versions.labels import (
     replacements,
     reuses,
 )
-from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._versions.losses import Cause, Loss, strict_losses
+from pyraft_fast.machines._versions.options import layout_losses, recorded_options
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import Schema, Type, record_fields
-from pyraft_fast.machines._versions.strict_comparison import strict_losses
 
 
 def field_losses(
@@ -27,8 +30,8 @@ def field_losses(
 ) -> list[Loss]:
     """Return why a class cannot use a stored field; empty if it can.
 
-    In this order: the type does not fit, an enum member has another value, a string would be
-    rewritten, or the number of a rolled-back member is used again.
+    In this order: the type does not fit, an enum member has another value, values would be
+    reshaped, or the number of a removed member is used again.
 
     Only old logs turn `may_grow` off, which makes even a wider type a loss.
     """
@@ -36,7 +39,7 @@ def field_losses(
     return [
         *_type_losses(release, field, entry, may_grow),
         *relabelings(field, entry.labels.get(field, {}), declared),
-        *rewritten_strings(release, field, entry),
+        *reshapings(release, field, entry),
         *reuses(field, entry.withdrawn_from(field), declared),
     ]
 
@@ -63,12 +66,9 @@ def _may_be_same_type(loss: Loss, entry: CatalogEntry) -> bool:
 
 def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution:
     """How a class has changed a field that an entry describes, or has removed."""
-    form = release.shape.value_types.get(field)
     old = entry.schema.get(field)
     new = release.schema
-    # A removed field may have been renamed to another field of the machine. For a field that
-    # remains, the `Stored(name=...)` annotations that matter are those inside its records.
-    stated = release.shape.stated if form is None else form.traits.stated
+    stated = stated_of(release, field)
     has_whole_decimals = entry.history is not None
     evolution = Evolution(entry.removed, stated, release.dropped, has_whole_decimals)
 
@@ -93,6 +93,19 @@ def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution
     return evolution
 
 
+def stated_of(release: Release, field: str) -> Stated:
+    """The annotations inside a field. If it is removed, those of the machine's other fields."""
+    form = release.shape.value_types.get(field)
+    if form is None:
+        return partial(stated_field, release)
+    return stated_in(form, field + "[]" * (field in release.tables))
+
+
+def stated_field(release: Release, field: str) -> str:
+    """The attribute of a machine's field, if it has a `Stored(name=...)`, or else ""."""
+    return release.shape.stated.get(field, "")
+
+
 def _new_unannotated(release: Release, entry: CatalogEntry) -> Schema:
     """The fields like `count = 0` that a class adds. A name in capitals is that of a constant."""
     if entry.history is None:
@@ -102,7 +115,14 @@ def _new_unannotated(release: Release, entry: CatalogEntry) -> Schema:
     return {name: own[name] for name in own if name not in known and not name.isupper()}
 
 
-def rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> list[Loss]:
+def reshapings(release: Release, field: str, entry: CatalogEntry) -> list[Loss]:
+    """Return the losses of a field that neither its schema nor its labels show."""
+    own = release.current.options.get(field, {})
+    layout = layout_losses(field, recorded_options(entry, field, own), own)
+    return [*_rewritten_strings(release, field, entry), *layout]
+
+
+def _rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> list[Loss]:
     """Return a loss for each stored `str` that a class would rewrite.
 
     `HttpUrl`, for example, adds a "/" to a bare host, although its stored type is "str" too.
@@ -123,6 +143,12 @@ def call_losses(release: Release, command: str, entry: CatalogEntry) -> list[Los
     return relabelings(command, old, release.description.calls.get(command, {}), "sent")[:1]
 
 
+def shifted_calls(release: Release, command: str, entry: CatalogEntry) -> list[Loss]:
+    """The records in a command's arguments or answer whose fields would change places."""
+    old = recorded_options(entry, call_key(command), {})
+    return layout_losses(command, old, release.current.options.get(call_key(command), {}))
+
+
 def is_former_command(release: Release, command: str, entry: CatalogEntry) -> bool:
     """Whether a class gives a command a schema that it has had before, as in a rollback."""
     if entry.history is None or entry.version != release.version:
@@ -140,7 +166,7 @@ def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[Lo
     }
     new = release.description.calls.get(command, {})
     where = f"a timer for {command}"
-    problems = relabelings(where, old, new)
+    problems = relabelings(where, old, new) + shifted_calls(release, command, entry)
     problems += reuses(where, entry.withdrawn.get(call_key(command), {}), new)
     if release.version != entry.version:
         # A record that has lost one field and gained another may have gone from euros to cents.

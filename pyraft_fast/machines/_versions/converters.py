@@ -32,12 +32,13 @@ from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.enum_translation import members_of
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import records_in
 from pyraft_fast.machines._versions.compatibility import timer_losses
 from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.transition import Transition
 
 
 def converted(
@@ -177,11 +178,60 @@ def checked_converter(plan: Plan, field: str) -> FieldMigration:
         function = _checking_timers(converter, table, plan)
     else:
         function = _checking_enums(converter, release.view_of(field).form_of(field))
+        if shared := _shared_classes(plan.transition, field):
+            function = _noting_changes(converter._replace(function=function), plan, field, shared)
         if converter.returns_record:
             function = _refusing_none(function)
 
     path = field if table is None else f"{field}[]"
     return converter._replace(function=like_a_command(decimals, function), checked_path=path)
+
+
+def _shared_classes(transition: Transition, field: str) -> set[type]:
+    """The classes in a converted field that an unconverted one, or a timer, may hold too."""
+    elsewhere: set[type] = set()
+    for lineage in transition.lineage.program.lineages.values():
+        release = transition.release if lineage is transition.lineage else lineage.newest
+        shape = release.shape
+        forms = [form for name, form in shape.value_types.items() if name not in release.migrated]
+        if shape.timers:
+            forms += [form for method in shape.methods.values() for form in method.forms]
+        elsewhere.update(cls for form in forms for cls in form.classes)
+    own = transition.release.shape.value_types[field].classes
+    return elsewhere.intersection(own) - transition.converted_classes.keys()
+
+
+def _noting_changes(
+    converter: FieldMigration, plan: Plan, field: str, classes: Set[type]
+) -> Callable[[Any], Any]:
+    """Wrap a converter so that the plan learns which of these inner `classes` it changes.
+
+    A record may have moved within its item. So it counts as changed if one of its fields has a
+    value that no field of that name had before.
+    """
+    form = plan.transition.release.shape.value_types[field]
+
+    @wraps(converter.function)
+    def convert(old: Any) -> Any:
+        before = {(name, text) for _, name, text in _record_values(converter.old, old)}
+        names = {name for name, _ in before}
+        new = converter.function(old)
+        for cls, name, text in _record_values(form, new):
+            if cls in classes and name in names and (name, text) not in before:
+                plan.transition.converted_classes.setdefault(cls, field)
+        return new
+
+    return convert
+
+
+def _record_values(form: ValueType, value: Any) -> Iterator[tuple[type, str, bytes]]:
+    """Yield the class, the stored name and the encoded value of all fields of all records."""
+    stored = form.keep(value)
+    for record in (
+        records_in(form.codec, decode(stored), form.fetch(stored)) if form.classes else ()
+    ):
+        for name, data in record.codec.by_name(record.data).items():
+            yield record.codec.cls, name, encode(data)
 
 
 def _checking_timers(

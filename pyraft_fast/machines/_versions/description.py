@@ -9,16 +9,20 @@ has, and is compared with that kind alone, or an unchanged class would seem chan
 from collections.abc import Container
 from functools import cached_property
 
+from pyraft_fast._commands.reach import logic_of
 from pyraft_fast._output.redaction import SECRET_NAME
 from pyraft_fast.machines._classes.shape import Shape
-from pyraft_fast.machines._values.places import homes_in, spellings_of
-from pyraft_fast.machines._values.traits.contents import holds_secret
+from pyraft_fast.machines._classes.timer_table import writes_with_secrets
+from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.places import homes_in, places_in, spellings_of
+from pyraft_fast.machines._values.traits.contents import holds_secret, is_secret
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.command_schemas import command_schema
-from pyraft_fast.machines._versions.display import display_of
 from pyraft_fast.machines._versions.first_defaults import constant_defaults
-from pyraft_fast.machines._versions.history import CommandSchema, Display
+from pyraft_fast.machines._versions.history import CommandSchema, Display, Mark
 from pyraft_fast.machines._versions.labels import Labels, labels, labels_of
+from pyraft_fast.machines._versions.losses import KEYS
+from pyraft_fast.machines._versions.options import TAG_FIRST, options_in
 from pyraft_fast.machines._versions.schema import (
     Schema,
     field_of_path,
@@ -91,6 +95,43 @@ class Description:
         return labels_of(self.shape, self.is_legacy)
 
     @cached_property
+    def options(self) -> dict[str, Labels]:
+        """The options of its records by field, and the place of their tags by "command()"."""
+        shape = self.shape
+        found = {name: options_in(form.codec) for name, form in shape.fields.items()}
+        for name, (keys, values) in shape.tables.items():
+            found[name] = options_in(keys.codec, KEYS) | options_in(values.codec, "[]")
+        for name, method in shape.methods.items():
+            places = options_in(method.answer.codec, ": its answer")
+            for at, form in enumerate(method.forms, 1):
+                places |= options_in(form.codec, f": argument {at}")
+            found[catalog.call_key(name)] = {
+                path: {TAG_FIRST: own[TAG_FIRST]} if TAG_FIRST in own else {}
+                for path, own in places.items()
+            }
+        return {name: places for name, places in found.items() if places}
+
+    @cached_property
+    def unique(self) -> dict[str, str]:
+        """A text for each unique index, which changes if other items may count as equal."""
+        found = {}
+        for name, index in self.shape.indexes.items():
+            if index.unique and self.table_of(name):
+                records = self.shape.value_types[self.table_of(name)].classes
+                parts = [part for field in index.fields for part in field.split(".")]
+                members = [getattr(cls, part, None) for cls in records for part in parts]
+                getters = [one.fget for one in members if isinstance(one, property) and one.fget]
+                codes = [logic_of(getter, self.shape.kind) for getter in getters]
+                found[name] = f"{self.table_of(name)} {index.fields} {codes}"
+        return found
+
+    def table_of(self, index: str) -> str:
+        """The stored name of an index's dict, or "" while release 0.11 has that as one value."""
+        attribute = self.shape.indexes[index].table
+        names = (name for name in self.shape.tables if self.shape.attribute(name) == attribute)
+        return next(names, "")
+
+    @cached_property
     def defaults(self) -> dict[str, dict[str, bytes]]:
         """The constant defaults of its records, by field and path."""
         forms = self.shape.value_types
@@ -157,3 +198,39 @@ class Description:
                             if record.is_array:  # it is logged without the names of its fields
                                 secrets.add(f"{method.name} {at}")
         return sorted(secrets)
+
+
+# The facts that a tool needs beside the schema, to show a machine's data without its class
+
+
+def display_of(shape: Shape) -> Display:
+    """Describe a class for the catalog."""
+    roots = [(name, "", form) for name, form in (shape.fields | shape.implicit).items()]
+    for name, (keys, values) in shape.tables.items():
+        roots += [(name, ".keys()", keys), (name, "[]", values)]
+
+    marks: dict[str, dict[str, Mark]] = {}
+    orders = {"": [*shape.tables, *shape.fields]}
+    for name, start, form in roots:
+        for path, codec, is_outermost in places_in(form.codec):
+            # The alternatives of a union may share a path. If one is secret, all are masked.
+            if is_secret(codec):
+                marks.setdefault(name, {})[start + path] = Mark.SECRET
+            elif isinstance(codec, RecordCodec) and is_outermost:
+                if mark := _mark_of(codec):
+                    marks.setdefault(name, {}).setdefault(start + path, mark)
+                if not codec.is_array:
+                    orders[name + start + path] = [field.stored_name for field, _ in codec.fields]
+    return Display(
+        attributes=dict(shape.stated),
+        constants=sorted(shape.constants),
+        marks=marks,
+        orders=orders,
+        secret_writes=sorted(writes_with_secrets(shape.methods)) if shape.timers else [],
+    )
+
+
+def _mark_of(record: RecordCodec) -> Mark | None:
+    if record.takes_any_field:
+        return Mark.OPEN
+    return Mark.TAG_FIRST if record.is_array and record.tag else None

@@ -36,8 +36,9 @@ class Inspection(StoreWatcher):
     It ignores `stop`, which concerns the tables that a migration moves. Those are not inspected.
     """
 
-    def __init__(self, table: StoredDict) -> None:
+    def __init__(self, table: StoredDict, check: Check) -> None:
         super().__init__()
+        self._check = check
         self._data = table.data
         self._watchers = table.watchers
         self._watchers.append(self)
@@ -52,7 +53,7 @@ class Inspection(StoreWatcher):
     def close(self) -> None:
         self._watchers.remove(self)
 
-    def first_problem(self, check: Check, skipped: Container[str]) -> str:
+    def first_problem(self, skipped: Container[str]) -> str:
         """Check the pending items until one fails."""
         # The item that has failed before comes first, so that a node reports the same one again.
         if self._failed in self._pending:
@@ -63,7 +64,7 @@ class Inspection(StoreWatcher):
                 kept.append(name := self._pending.popitem()[0])
                 if name in skipped:
                     continue
-                if get_untracked(self._data, name) is not None and (problem := check(name)):
+                if get_untracked(self._data, name) is not None and (problem := self._check(name)):
                     self._failed = name
                     return problem
                 kept.pop()
@@ -76,7 +77,7 @@ class Evidence:
     """The inspections of one machine. `clear` them when its data or its recorded class change."""
 
     def __init__(self) -> None:
-        self._inspections: dict[tuple[int, str], Inspection] = {}
+        self._inspections: dict[tuple[int, str, str], Inspection] = {}
         self.is_needed = False  # a verdict rests on the values, so any write may change it
 
     def clear(self) -> None:
@@ -85,21 +86,35 @@ class Evidence:
             self._inspections.popitem()[1].close()
 
     def first_problem(
-        self, release: Release, field: str, check: Check, skipped: Container[str] = ()
+        self,
+        release: Release,
+        field: str,
+        check: Check,
+        skipped: Container[str] = (),
+        topic: str = "",
     ) -> str:
-        """Return why one of a field's values fails, or "". Each field has only one `check`."""
+        """Return why one of a field's values fails, or "".
+
+        An item that has passed is checked again only after a write. So each `check` of a field
+        needs its own `topic`, and the first one that is passed for a topic stays in use.
+        """
         self.is_needed = True
         if field not in release.tables:
             stored = get_untracked(release.machine._fields.data, field)
             return "" if stored is None or field in skipped else check(field)
-        key = release.version, field
+        key = release.version, field, topic
         if key not in self._inspections:
-            self._inspections[key] = Inspection(release.tables[field])
-        return self._inspections[key].first_problem(check, skipped)
+            self._inspections[key] = Inspection(release.tables[field], check)
+        return self._inspections[key].first_problem(skipped)
 
 
-def value_check(release: Release, field: str, doubts: Sequence[Loss]) -> Check:
-    """Return the check that finds the values to which one of a field's `doubts` applies."""
+def value_check(
+    release: Release, field: str, doubts: Sequence[Loss], allows_fallbacks: bool
+) -> Check:
+    """Return the check that finds the values to which one of a field's `doubts` applies.
+
+    With `allows_fallbacks`, an enum's `_missing_` may stand in for a member, as in a rollback.
+    """
     view, table = release.view_of(field), release.tables.get(field)
     form = release.shape.value_types[field]
     start = field + "[]" * (table is not None)
@@ -112,8 +127,10 @@ def value_check(release: Release, field: str, doubts: Sequence[Loss]) -> Check:
             table.key_of(name)
         stored = view.committed_value(name)
         value = form.fetch(stored, notes := noting())
-        if notes.has_fallback and Cause.NO_MEMBER in by_cause:  # `_missing_` has stood in
+        if notes.has_fallback and not allows_fallbacks and Cause.NO_MEMBER in by_cause:
             return by_cause[Cause.NO_MEMBER]
+        if notes.lacks_generated and Cause.UNSTORED in by_cause:
+            return by_cause[Cause.UNSTORED]
         if Cause.ROUNDED in by_cause and _is_rounded(form, stored, value):
             return by_cause[Cause.ROUNDED]
         return _first_unfilled(form, start, stored, value, unfilled) if unfilled else None

@@ -2,8 +2,8 @@
 
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
 But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
-every subject would seem empty. That is a loss if `subject` could hold the titles, or if the two
-names share a word. `rename_verdicts` asks about all other pairs.
+every subject would seem empty. That is a loss if `subject` could hold the titles.
+`rename_verdicts` asks about all other pairs.
 
 Some changes suit most values but not all, like that from `int` to `float`. Those are *doubts*,
 which `evidence` settles by looking at the data.
@@ -16,13 +16,22 @@ from typing import Final
 from pyraft_fast.machines._versions.alignment import aligned, in_terms_of
 from pyraft_fast.machines._versions.annotation_advice import (
     AnnotationAdvice,
+    Stated,
+    is_stated_new,
     lacks_default,
     last_name,
+    none_stated,
     renamed_class_advice,
 )
-from pyraft_fast.machines._versions.losses import KEYS, Cause, Loss
+from pyraft_fast.machines._versions.losses import (
+    KEYS,
+    Cause,
+    Loss,
+    differences,
+    retyped,
+    undeclared,
+)
 from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, is_bare, record_fields
-from pyraft_fast.machines._versions.strict_comparison import differences, retyped, undeclared
 
 # Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack. We
 # ignore the mark except for `bytes`, since any other bare value can be told from msgpack.
@@ -35,7 +44,7 @@ class Evolution:
     Both are in the form that `schema` describes.
 
     - `left_behind` has the types of the fields that earlier releases have removed, by path.
-    - `stated` maps each name in a `Stored(name=...)` to the attribute that has this annotation.
+    - `stated` finds the class's `Stored(name=...)` annotations.
     - `dropped` has the paths in the class's `drops`.
 
     An *heir* of a removed field is a new field that may be the same one under another name.
@@ -43,9 +52,9 @@ class Evolution:
 
     def __init__(
         self,
-        left_behind: Mapping[str, Type],
-        stated: Mapping[str, str],
-        dropped: Collection[str],
+        left_behind: Mapping[str, Type] = frozendict(),
+        stated: Stated = none_stated,
+        dropped: Collection[str] = (),
         has_whole_decimals: bool = True,
     ) -> None:
         self._left_behind = left_behind
@@ -57,7 +66,8 @@ class Evolution:
         self.doubts: list[Loss] = []
         self.removed: dict[str, Type] = {}  # the fields that the class lacks, by path
         self.added: dict[str, Type] = {}  # the fields of records that only the class has
-        self.notes: dict[str, str] = {}  # new values that the earlier release cannot read
+        self.widened: dict[str, str] = {}  # new values that the earlier release cannot read
+        self.required: list[str] = []  # the removed fields that the earlier release needs
 
     def lose(self, name: str, old: Type) -> None:
         """Count a whole field of a machine as lost."""
@@ -88,7 +98,10 @@ class Evolution:
         """Compare the types at the path `where`, and then their parts."""
         # An item is found by the text of its key, which even a field with a default would change.
         if where.endswith(KEYS):
-            self.losses += _changes_to_keys(where, old, new)
+            if new.keys() < old.keys() and all(map(_is_member, old)):
+                self._doubt_members(retyped(where, old, new))
+            else:
+                self.losses += _changes_to_keys(where, old, new)
             return
 
         # Every stored alternative must still be declared, or else one that takes its values.
@@ -120,14 +133,23 @@ class Evolution:
                 self.doubts.append(Loss(Cause.ROUNDED, loss.path, problem, "declare it as Decimal"))
         if "str" in gone and added and all(map(_is_text, added)):
             gone.remove("str")
-            advice = "give the enum a member for each stored text"
-            self.doubts.append(loss._replace(cause=Cause.NO_MEMBER, advice=advice))
+            self._doubt_members(loss)
+        elif gone and all(map(_is_text, gone)) and added == ["str"]:
+            gone.clear()
+            self.widened[loss.path] = "can be any str"
+        elif gone and all(map(_is_member, [*gone, *new.keys() - {"None"}])):
+            gone.clear()
+            self._doubt_members(loss)
         elif added and not gone:
-            self.notes[loss.path] = f"can be {'a fraction' if is_fraction else ' | '.join(added)}"
+            self.widened[loss.path] = f"can be {'a fraction' if is_fraction else ' | '.join(added)}"
         if gone:
             is_only = len(gone) == len(added) == 1
             advice = renamed_class_advice(gone[0], added[0] if added else "", is_only)
             self.losses.append(loss._replace(advice=advice))
+
+    def _doubt_members(self, loss: Loss) -> None:
+        advice = "give the enum a member for each stored value"
+        self.doubts.append(loss._replace(cause=Cause.NO_MEMBER, advice=advice))
 
     def _compare_container(self, where: str, old: Type, new: Type, is_set: bool) -> None:
         removed_before = len(self.removed)
@@ -174,7 +196,7 @@ class Evolution:
             elif position:
                 self.losses.append(undeclared(where + part))
             elif part in old:  # without a "?", so the earlier release requires it
-                self.notes[where + part] = "is left out, though it had no default"
+                self.required.append(where + part)
 
         for part, inner in added.items():
             self.added[where + part] = inner
@@ -222,7 +244,7 @@ class Evolution:
         path = where + part
         self.removed[path] = old
         # `drops` says that the data are unwanted, so we need not ask about a rename.
-        heirs = [] if path in self._dropped else self._heirs(where, part, old, added)
+        heirs = [] if path in self._dropped else self._heirs(where, old, added)
         if not heirs:
             return ""
 
@@ -233,25 +255,16 @@ class Evolution:
                 path,
                 where + heir,
                 added[heir],
-                could_hold=_could_hold(old, added[heir]),
                 is_ambiguous=removed_count > 1 or len(heirs) > 1,
             )
         )
         # An heir that comes back after a removal must still be checked against its old data.
         return heir if brand_new else ""
 
-    def _heirs(self, where: str, part: str, old: Type, added: Mapping[str, Type]) -> list[str]:
-        """Return the new fields that could hold the data of `part`, or else have a similar name.
-
-        A field that `Stored` declares to be new is never an heir. For one that comes back after a
-        removal, a similar name is not enough.
-        """
-        unstated = [other for other in added if not is_stated_new(last_name(other), self._stated)]
-        fitting = [other for other in unstated if _could_hold(old, added[other])]
-        if fitting:
-            return fitting
-        brand_new = [other for other in unstated if where + other not in self._left_behind]
-        return [other for other in brand_new if _share_a_word(last_name(part), last_name(other))]
+    def _heirs(self, where: str, old: Type, added: Mapping[str, Type]) -> list[str]:
+        """The new fields that could hold data of the type `old`, unless `Stored` calls them new."""
+        unstated = (other for other in added if not is_stated_new(where + other, self._stated))
+        return [other for other in unstated if _could_hold(old, added[other])]
 
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
@@ -273,33 +286,20 @@ def _could_hold(old: Type, new: Type) -> bool:
     """
     if TABLE in old and _keys(old) == _keys(new):
         return True
-    trial = Evolution({}, {}, ())
+    trial = Evolution()
     trial.compare_field("", old, new)
     # Removed fields count here. Otherwise a record whose fields all have defaults could pass
     # for one with which it shares no field.
     return not (trial.losses or trial.removed)
 
 
-def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
-    """Whether `Stored` calls a field new, by giving it its own name or that with a number.
-
-    Any other name may be a mistake. If `title` became `subject` and then `topic`, its data are
-    still under "title", and `Stored(name="subject")` on `topic` would hide them.
-    """
-    if stored_name not in stated:
-        return False
-    # A `Struct` with `rename="camel"` knows its `is_open` as "isOpen".
-    own, given = (name.lower().replace("_", "") for name in (stated[stored_name], stored_name))
-    return bool(re.fullmatch(rf"{re.escape(own)}\d*", given))
-
-
 def key_losses(field: str, old: Type, new: Type) -> list[Loss]:
     """Why a table of the type `new` would misread the keys of `old`, whatever its values are."""
-    evolution = Evolution({}, {}, ())
+    evolution = Evolution()
     old_keys = {TABLE: {**old[TABLE], "[]": {}}}
     new_keys = {TABLE: {**new[TABLE], "[]": {}}}
     evolution.compare_field(field, old_keys, new_keys)
-    return evolution.losses
+    return evolution.losses + evolution.doubts
 
 
 def _changes_to_keys(where: str, old: Type, new: Type) -> list[Loss]:
@@ -337,6 +337,11 @@ def _is_text(alternative: str) -> bool:
     return alternative.startswith(("'", '"'))
 
 
+def _is_member(alternative: str) -> bool:
+    """Whether an alternative is one string or integer of a `Literal` or an enum."""
+    return _is_text(alternative) or alternative.lstrip("-").isdigit()
+
+
 def _keys(field: Type) -> Type | None:
     return field[TABLE][KEYS] if TABLE in field else None
 
@@ -347,16 +352,6 @@ def _values(field: Type) -> Type:
 
 def _unwrapped(described: Type) -> Type:
     return {name.removeprefix(WRAPPED): parts for name, parts in described.items()}
-
-
-def _share_a_word(removed: str, added: str) -> bool:
-    """Whether two names have a word in common, as "tag" and "tags" do, but not "at" or "is"."""
-    return bool(_words(removed) & _words(added))
-
-
-def _words(name: str) -> set[str]:
-    """The words of three or more letters, without a plural "s": "userTags" gives user and tag."""
-    return {word.lower().removesuffix("s") for word in re.findall(r"[A-Za-z][a-z]{2,}", name)}
 
 
 def _by_name(parts: Type) -> dict[str, Type]:

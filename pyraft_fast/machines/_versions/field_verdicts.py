@@ -1,23 +1,43 @@
 """The verdicts on the fields that a class takes over without converting or dropping them."""
 
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
+from functools import partial
 
-from pyraft_fast._base.serialization import packb
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._versions.annotation_advice import declaration_apart, last_name
-from pyraft_fast.machines._versions.compatibility import evolution_of, field_losses, is_timers
+from pyraft_fast.machines._values.places import fields_at
+from pyraft_fast.machines._versions.annotation_advice import (
+    AnnotationAdvice,
+    declaration_apart,
+    is_stated_new,
+)
+from pyraft_fast.machines._versions.compatibility import (
+    evolution_of,
+    field_losses,
+    is_timers,
+    stated_field,
+    stated_of,
+)
 from pyraft_fast.machines._versions.evidence import value_check
-from pyraft_fast.machines._versions.evolution import Evolution, is_stated_new
+from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.labels import renamings
-from pyraft_fast.machines._versions.losses import Cause, Loss
+from pyraft_fast.machines._versions.losses import KEYS, Cause, Loss
+from pyraft_fast.machines._versions.options import other_changes, recorded_options
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import TABLE, Type, field_of_path, record_fields
+from pyraft_fast.machines._versions.schema import (
+    TABLE,
+    Type,
+    declared_paths,
+    field_of_path,
+    record_fields,
+)
+from pyraft_fast.machines._versions.stored_paths import FieldData
 from pyraft_fast.machines._versions.transition import Transition
 from pyraft_fast.machines._versions.verdicts import (
     Fate,
-    Severity,
     Verdict,
-    noted,
+    accepting,
     refused,
     refused_for_item,
 )
@@ -34,10 +54,13 @@ def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
             continue
         if field not in stored:
             # The fields of a ready-made machine are ours, so they are never a program's old ones.
-            is_stated = is_stated_new(field, release.shape.stated) or _is_ours(release, field)
+            is_stated = is_stated_new(field, partial(stated_field, release)) or _is_ours(
+                release, field
+            )
             yield _new(transition, field, release.schema[field], is_stated)
         elif field in entry.schema or field in release.schema:
             yield from _stored_field(transition, field, is_final)
+            yield from _changed_options(transition, field)
             yield from _inner_paths(transition, field)
         yield from _overruled_default(transition, field, is_final)
     yield from _unannotated(transition)
@@ -71,12 +94,12 @@ def _stored_field(transition: Transition, field: str, is_final: bool) -> Iterato
 
     if not is_declared:
         yield _removed(transition, field)
-    elif field not in entry.schema:
-        yield Verdict(field, Fate.READ_AGAIN)
+    elif field in entry.removed:
+        yield _read_again(transition, field, release.schema[field])
     elif not transition.holds(field) and field_losses(release, field, entry):
         yield Verdict(field, Fate.RETYPED)
     elif names := renamings(entry.labels.get(field, {}), release.labels.get(field, {})):
-        yield Verdict(field, Fate.RENAMED, reasons=names)
+        yield Verdict(field, Fate.RENAMED, detail=", ".join(names))
 
 
 def _misfit(field: str, losses: list[Loss]) -> Verdict:
@@ -105,21 +128,83 @@ def _evidence(
 ) -> Iterator[Verdict]:
     """Refuse a field if one of its values would become unreadable, or read differently."""
     release, entry = transition.release, transition.old_entry
-    if entry.schema.get(field) == release.schema[field]:
-        return
     undone = [loss for loss in losses if _is_undone(transition, loss)]
-    doubts = [*undone, *evolution_of(release, field, entry).doubts]
+    doubts = [*undone, *_unstored_defaults(transition, field)]
+    if entry.schema.get(field) != release.schema[field]:
+        doubts += evolution_of(release, field, entry).doubts
     if not doubts or len(undone) < len(losses):
         return
     # Even an early search, whose result `migrate` may yet change, shortens the one in the switch.
     written = transition.written_names(field) if is_final and transition.runs_migrate else ()
-    check = value_check(release, field, doubts)
+    check = value_check(release, field, doubts, allows_fallbacks=transition.is_rollback)
     problem = transition.lineage.evidence.first_problem(release, field, check, written)
     if problem and (is_final or not transition.runs_migrate):
         yield refused_for_item(field, f"{transition.lineage.name}.{problem}")
     for doubt in doubts:
         if doubt.cause is Cause.NO_MEMBER:
-            yield Verdict(doubt.path if "." in doubt.path else field, Fate.RETYPED)
+            path = doubt.path.partition(KEYS)[0]
+            yield Verdict(path if "." in path else field, Fate.RETYPED)
+
+
+def _unstored_defaults(transition: Transition, field: str) -> Iterator[Loss]:
+    """Yield a doubt for each constant default that a factory replaces before it is stored."""
+    release = transition.release
+    start = field + "[]" * (field in release.tables)
+    for path in transition.old_entry.first_defaults.get(field, ()):
+        if any(one.is_generated for one in fields_at(release.shape.value_types[field].codec, path)):
+            problem = f"{start}{path} would lose the default that it has had so far"
+            advice = "let the running release store that first, which `pyraft-fast status` shows"
+            yield Loss(Cause.UNSTORED, start + path, problem, advice)
+
+
+def _changed_options(transition: Transition, field: str) -> Iterator[Verdict]:
+    """Yield a verdict for each option of a record that is not known to be harmless."""
+    own = transition.release.current.options.get(field, {})
+    for change in other_changes(field, recorded_options(transition.old_entry, field, own), own):
+        if transition.accepts(change.line) or not transition.will_serve:
+            yield Verdict(field, Fate.RETYPED, detail=change.line)
+        else:
+            advice = f"If the stored values are right with that, {accepting(change.line)}"
+            problem = f"{transition.lineage.name} has stored other records: {change}"
+            yield refused(field, f"{problem}. {advice}. Otherwise convert them in a new version")
+
+
+def _read_again(transition: Transition, path: str, described: Type) -> Verdict:
+    """Judge a field under whose name a removed one has left data, which may mean something else."""
+    release, entry, field = transition.release, transition.old_entry, field_of_path(path)
+    is_back = transition.is_rollback or _is_inherited(transition, path)
+    is_meant = is_back or transition.accepts(old_values(path))
+    is_checked = transition.will_serve and release.rules.computes_writes
+    # A type that does not fit gets a refusal with more exact advice.
+    fits = transition.holds(field) and not field_losses(release, field, entry)
+    if is_meant or not (is_checked and fits):
+        return Verdict(path, Fate.READ_AGAIN)
+    stated = partial(stated_field, release) if path == field else stated_of(release, field)
+    loss = AnnotationAdvice(entry.removed, stated).name_is_taken(path, described, Cause.RENAMED)
+    return refused(
+        path,
+        f"{transition.lineage.name}.{loss.problem}. If they mean the same, "
+        f"{accepting(old_values(path))}. Otherwise {loss.advice}",
+    )
+
+
+def _is_inherited(transition: Transition, path: str) -> bool:
+    """Whether a migration steps back to a class from before the one that has removed a path."""
+    release, version = transition.release, transition.old_version
+    stored = transition.lineage.releases.get(version)
+    if not transition.is_migration or stored is None or path in declared_paths(stored.schema):
+        return False
+    attribute = release.shape.attribute(field_of_path(path))
+    for cls in release.shape.kind.__mro__:
+        if attribute in get_annotations(cls, format=Format.STRING):
+            is_ours = getattr(cls, "machine_name", "") == transition.lineage.name
+            return is_ours and (getattr(cls, "machine_version", 0) or 1) < version
+    return False
+
+
+def old_values(path: str) -> str:
+    """The line by which a class `accepts` the values that lie under the name of its new field."""
+    return f"old values of {path}"
 
 
 def _unannotated(transition: Transition) -> Iterator[Verdict]:
@@ -128,7 +213,7 @@ def _unannotated(transition: Transition) -> Iterator[Verdict]:
     stored = entry.schema_with_removed | entry.history.unannotated if entry.history else {}
     for field, new in transition.release.current.unannotated.items():
         if field in stored and field not in transition.migrated and transition.has_data(field):
-            evolution = Evolution({}, {}, ())
+            evolution = Evolution()
             evolution.compare_field(field, stored[field], new)
             losses = evolution.losses + evolution.doubts
             yield _misfit(field, losses) if losses else Verdict(field, Fate.KEPT)
@@ -136,31 +221,38 @@ def _unannotated(transition: Transition) -> Iterator[Verdict]:
 
 def _inner_paths(transition: Transition, field: str) -> Iterator[Verdict]:
     """Yield the verdicts on the types inside a field that the class declares."""
-    release, entry, machine = transition.release, transition.old_entry, transition.lineage.name
+    release, entry = transition.release, transition.old_entry
     if field not in release.schema:
         return
     evolution = evolution_of(release, field, entry)
     for path in evolution.removed:
         yield _removed(transition, path)
+    yield from (_still_required(transition, path) for path in evolution.required)
     for path, described in evolution.added.items():
         if path in entry.removed:
-            yield Verdict(path, Fate.READ_AGAIN)
+            yield _read_again(transition, path, described)
         else:
-            stated = release.shape.value_types[field].traits.stated
-            yield _new(transition, path, described, is_stated_new(last_name(path), stated))
-    for path, note in evolution.notes.items():
-        fate = _removed(transition, path).fate if path in evolution.removed else Fate.WIDENED
-        # No release shares the state with this one after a migration.
-        if transition.is_migration:
-            yield Verdict(path, fate)
-        else:
-            reason = (
-                f"{machine}.{path} {note}; the running release cannot read such values, in the "
-                "rollout or after a rollback"
-            )
-            yield noted(path, fate, reason)
+            yield _new(transition, path, described, is_stated_new(path, stated_of(release, field)))
+    for path, detail in evolution.widened.items():
+        yield Verdict(path, Fate.WIDENED, detail=detail)
     for path in (field, *sorted(record_fields(field, release.schema[field]))):
         yield Verdict(path, Fate.KEPT)
+
+
+def _still_required(transition: Transition, path: str) -> Verdict:
+    """Refuse to remove a field without a default, if the class that needs it may still run."""
+    line = f"removal of {path}"
+    is_alone = transition.is_migration or not transition.will_serve
+    is_meant = transition.is_rollback or path in transition.release.dropped
+    if is_alone or is_meant or transition.accepts(line):
+        return _removed(transition, path)
+    return refused(
+        path,
+        f"{transition.lineage.name}.{path} has no default, so the running release could not read "
+        "the items that this one stores. First deploy a release that gives it a default. If the "
+        f"two releases never run side by side, {accepting(line)} instead",
+        fate=Fate.UNREAD,
+    )
 
 
 def _new(transition: Transition, path: str, described: Type, is_stated: bool) -> Verdict:
@@ -181,41 +273,45 @@ def _removed(transition: Transition, path: str) -> Verdict:
     """The verdict on a recorded path that the class lacks."""
     if path in transition.release.dropped:
         return Verdict(path, Fate.DELETED)
-    if transition.holds(field_of_path(path)):
-        return Verdict(path, Fate.UNREAD)
-    if not is_timers(transition.old_entry.schema.get(path, {})):
-        return Verdict(path, Fate.REMOVED)
-    reason = (
-        f"{transition.lineage.name}.{path} must stay empty during the rollout: if the running "
-        "release sets a timer, upgraded nodes refuse the machine until it has run. Stop setting "
-        "them a release earlier"
-    )
-    return noted(path, Fate.REMOVED, reason)
+    return Verdict(path, Fate.UNREAD if transition.holds(field_of_path(path)) else Fate.REMOVED)
 
 
 def _left_behind(transition: Transition, path: str) -> Verdict:
     """The verdict on a path that an earlier release has removed, or that only `drops` names."""
-    release, machine = transition.release, transition.lineage.name
-    if path in release.dropped:
-        return Verdict(path, Fate.DELETED)
-    if "." in path or path in release.schema or release is not transition.lineage.newest:
-        return Verdict(path, Fate.STILL_UNREAD)
-
-    version = release.version
-    reason = (
-        f"{machine}.{path} is no longer declared, and its data stay; if no later release "
-        f"needs them, give the class version={version + 1} and drops=[{path!r}] to delete "
-        f"them, with since={version} and the present class in earlier=[...]. "
-        f"Version {version + 1} must not repeat the converters, `migrate` or `drops` of "
-        f"version {version}, which have run already"
-    )
-    reasons = [reason]
-    if is_timers(transition.old_entry.removed[path]):  # only a rollback can have removed these
-        reasons.append(
-            f"the timers in {machine}.{path} do not run while no release declares that field; "
-            "those that are overdue by then will run at once"
+    if path not in transition.release.dropped:
+        # Only a rollback can have removed a field with timers.
+        detail = "its timers do not run" if is_timers(transition.old_entry.removed[path]) else ""
+        return Verdict(path, Fate.STILL_UNREAD, detail=detail)
+    if meant := _meant_by_drop(transition, path):
+        return refused(
+            path,
+            f"drops names {path}, which no item of {transition.lineage.name} has, but leaves the "
+            f"data of {meant}. Write drops=[{meant!r}], or leave it out",
+            fate=Fate.DELETED,
         )
-    return Verdict(path, Fate.STILL_UNREAD, Severity.NOTE, reasons)
+    return Verdict(path, Fate.DELETED)
+
+
+def _meant_by_drop(transition: Transition, path: str) -> str:
+    """If a new path in `drops` matches nothing, return a removed one that the author may mean."""
+    release, entry, field = transition.release, transition.old_entry, field_of_path(path)
+    stored = record_fields(field, entry.schema.get(field, {})).union(entry.removed)
+    is_known = path in stored or entry.has_deleted(path) or path in entry.dropped
+    if is_known or not (transition.holds(field) and release.rules.records_history):
+        return ""
+    spared = stored - record_fields(field, release.schema[field]) - release.dropped.keys()
+    spared = {other for other in spared if other.startswith((f"{field}.", f"{field}["))}
+    if not spared:
+        return ""
+
+    # A release on only some nodes may have stored a field that the catalog has never had.
+    data = FieldData(field, release.schema[field], release.view_of(field).data, [path])
+
+    def has_field(name: str) -> str:
+        return path if path in data.values_of(name) else ""
+
+    is_stored = transition.lineage.evidence.first_problem(release, field, has_field, topic=path)
+    return "" if is_stored else min(spared)
 
 
 def _overruled_default(transition: Transition, field: str, is_final: bool) -> Iterator[Verdict]:
@@ -232,6 +328,9 @@ def _overruled_default(transition: Transition, field: str, is_final: bool) -> It
         fields.defaults[field],
         fields.forms[field],
     )
+    recorded = transition.old_entry.defaults.get(field)
+    if recorded is not None and not form.can_fetch(unpackb(recorded)):
+        yield Verdict(field, Fate.RETYPED, detail="was never set, and gets the new default")
     # Different bytes may decode to equal values, as when a record has gained a field. With a
     # generated default we cannot compare them, since each decoding may differ.
     if packb(own) == packb(kept) or form.has_generated or not form.can_fetch(kept):
@@ -244,10 +343,7 @@ def _overruled_default(transition: Transition, field: str, is_final: bool) -> It
     stored = transition.lineage.releases.get(transition.old_version)
     before = stored.shape.defaults.get(field) if stored else kept
     if not (transition.is_migration and release.rules.computes_writes) or before == own:
-        advice = "to give it the new one, assign it in a write or in `migrate`"
-        yield noted(
-            field, Fate.OLD_DEFAULT, f"{name} keeps the default that it has had so far; {advice}"
-        )
+        yield Verdict(field, Fate.OLD_DEFAULT)
     elif is_final or not transition.runs_migrate:
         line = f"self.{release.shape.attribute(field)} = ..."
         yield refused(

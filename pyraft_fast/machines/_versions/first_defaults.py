@@ -4,8 +4,8 @@ Release 2 adds `vat: int = 19`, and release 3 changes that to 7 while half of th
 lack the field. They have read 19, and must go on doing so. So the catalog keeps the 19 until
 `completion` has stored it in all invoices.
 
-This covers only constants. If release 3 gives `vat` a generated default instead, the remaining
-invoices get the factory's value.
+This covers only constants. If release 3 gives `vat` a generated default instead, it is refused
+until all invoices have the 19.
 """
 
 from collections.abc import Iterator

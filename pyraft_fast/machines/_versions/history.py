@@ -8,6 +8,7 @@ recorded, whose migration we then take to have run. Other releases read these st
 their fields must keep their names.
 """
 
+import zlib
 from enum import StrEnum
 from typing import Final
 
@@ -18,6 +19,7 @@ from pyraft_fast.machines._versions.schema import Schema, Type
 
 MIGRATIONS_MAX: Final = 32  # that a history keeps
 FORMER_SCHEMAS_MAX: Final = 8  # for each command
+UNDOINGS_MAX: Final = 64
 
 
 class ConverterStep(msgspec.Struct, frozen=True):
@@ -37,6 +39,16 @@ class Steps(msgspec.Struct, frozen=True, omit_defaults=True):
     drops: list[str] = []  # whole fields
     # The alternatives that each path had before its type was changed, as {"refunds[]": ["float"]}.
     former_types: dict[str, list[str]] = {}
+    # From level 13, checksums that also cover the helpers and constants of each converter, by its
+    # field, and of `migrate`, under "".
+    logic: dict[str, int] = {}
+
+    @property
+    def line(self) -> str:
+        """The text by which a class `accepts` that this very code has not run on the data."""
+        codes = {field: converter.code for field, converter in self.converters.items()}
+        data = msgspec.json.encode([codes, self.migrate, self.drops, self.logic], order="sorted")
+        return f"migration {zlib.crc32(data):08x}"
 
     @property
     def is_empty(self) -> bool:
@@ -84,6 +96,12 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     integers: list[str] = []  # the paths that have gone from int to Decimal in this version
     display: Display = msgspec.field(default_factory=Display)
     is_retired: bool = False  # all nodes have had a release without this machine
+
+    # These are recorded from level 13 on, and `options` is None until then.
+    options: dict[str, Labels] | None = None  # by field or "command()"; see `options`
+    unique: list[str] = []  # the unique indexes, which the data obey
+    # The lines of `accepts` that would undo this version's accepted edits. A rollback needs none.
+    undoings: list[str] = []
 
     def steps_to(self, version: int) -> Steps | None:
         """The migration to a version, or None if it is unknown. Nothing migrates to version 1."""

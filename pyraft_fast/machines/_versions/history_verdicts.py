@@ -1,8 +1,8 @@
 """The verdicts that compare a class's migration with those that the data have been through.
 
-Each converter, `migrate` and `drops` must run exactly once. One that is added after the switch
-would never run, and one that is copied into the next version would run twice. And a class that goes
-back to earlier code must undo the migrations since then.
+Each converter, `migrate` and `drops` must run exactly once. One that is added or edited after the
+switch would never run, and one that is copied into the next version would run twice. And a class
+that goes back to earlier code must undo the migrations since then.
 """
 
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from pyraft_fast.machines._versions.history import ConverterStep, Steps
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import alternatives_by_path, field_of_path
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Fate, Verdict, noted, refused
+from pyraft_fast.machines._versions.verdicts import Verdict, accepting, refused
 
 
 def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
@@ -27,40 +27,42 @@ def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
 
 
 def _never_run(transition: Transition, stored: Release) -> Iterator[Verdict]:
-    """Compare the steps of the class that has the data's version with those that have run."""
-    history, own, machine = transition.old_entry.history, stored.steps, transition.lineage.name
-    if history is None or (done := history.steps_to(own.version)) is None:
+    """Refuse the class of the data's version for steps that differ from those that have run."""
+    entry, own, machine = transition.old_entry, stored.steps, transition.lineage.name
+    if entry.history is None or not transition.will_serve or transition.accepts(own.line, stored):
         return
+    done = entry.history.steps_to(own.version)
+    if done is None and not entry.has_options:  # release 0.12 does not record that none has run
+        return
+    done = done or Steps(own.version)
 
     def late(path: str, step: str) -> Verdict:
         return refused(
             path,
             f"{machine} has version {own.version} already, so {step} would never run. Move it to "
             f"a new class with version={own.version + 1}, since={own.version} and the running "
-            "class in earlier=[...]",
+            f"class in earlier=[...]. If these data do not need it, {accepting(own.line)}",
         )
 
+    def is_edited(name: str, code: int, recorded: int) -> bool:
+        pairs = (code, recorded), (own.logic[name], done.logic.get(name, 0))
+        differs = any(ours and theirs and ours != theirs for ours, theirs in pairs)  # 0 is unknown
+        return differs and own.version > 1 and not transition.may_be_running(stored)
+
     for field, converter in own.converters.items():
-        if field not in done.converters and transition.has_data(converter.source):
+        ran = done.converters.get(field)
+        if ran is None and transition.has_data(converter.source):
             yield late(field, f"its converter {converter.name}")
+        elif ran and transition.has_data(field) and is_edited(field, converter.code, ran.code):
+            yield late(field, f"the edit of its converter {converter.name}")
     for field in own.drops:
         if field not in done.drops and transition.has_data(field):
             yield late(field, f"its drops=[{field!r}]")
-    has_data = any(map(transition.holds, transition.old_entry.schema))
-    if own.migrate is not None and done.migrate is None and has_data:
-        yield late("", "its `migrate`")
-
-    # An edit may be a correction that only other clusters and old backups still need.
-    pairs = [
-        (one.code, done.converters.get(field, one).code) for field, one in own.converters.items()
-    ]
-    pairs.append((own.migrate or 0, done.migrate or 0))
-    if own.version > 1 and any(ours and theirs and ours != theirs for ours, theirs in pairs):
-        reason = (
-            f"{machine} has version {own.version} already, so its edited migration does not run; "
-            f"to convert the data again, write version {own.version + 1}"
-        )
-        yield noted("", Fate.KEPT, reason)
+    if own.migrate is not None and any(map(transition.holds, entry.schema)):
+        if done.migrate is None:
+            yield late("", "its `migrate`")
+        elif is_edited("", own.migrate, done.migrate):
+            yield late("", "the edit of its `migrate`")
 
 
 def _run_twice(transition: Transition, stored: Release | None, is_final: bool) -> Iterator[Verdict]:

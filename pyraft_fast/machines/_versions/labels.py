@@ -11,27 +11,34 @@ Unlike a schema's paths, these also name the alternative of a union, as in ".pet
 shown in messages, so they must not be reworded.
 """
 
+import json
 from contextlib import suppress
 from enum import Enum
+from functools import lru_cache
 from typing import Final
 
 from msgspec import ValidationError
 from msgspec import inspect as kinds
+from msgspec.inspect import EnumType
 
+from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
-from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
+from pyraft_fast.machines._values.codecs import Choice, Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.opaque import Opaque
-from pyraft_fast.machines._values.places import places_in
+from pyraft_fast.machines._values.opaque_records import names_by_alias
+from pyraft_fast.machines._values.places import edges_of, places_in
 from pyraft_fast.machines._values.plain import plain, to_json
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.losses import Cause, Loss
-from pyraft_fast.machines._versions.opaque_contents import CONTENTS, contents_of, edits_inside
+from pyraft_fast.machines._versions.alignment import CUSTOM, OPTIONAL, Type
+from pyraft_fast.machines._versions.losses import Cause, Loss, differences
+from pyraft_fast.machines._versions.schema import describe
 
 Labels = dict[str, dict[str, str]]
 # The label that lists the fields of a record which is used as a key, in their order.
+CONTENTS: Final = "its records"  # the name of the label
 KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
 TAGGED: Final = "one of several types that look alike"  # the label of a `Tagged` in an argument
@@ -248,10 +255,74 @@ def reuses(where: str, lost: Labels, new: Labels) -> list[Loss]:
     return [
         _misread(
             where + path,
-            f"may hold {name} as {stored}, from a release that was rolled back",
+            f"may hold {name} as {stored}, from a release that had that member",
             "declare that member again, and put the new ones after it",
         )
         for path, names in lost.items()
         for name, stored in names.items()
         if stored in new.get(path, {}).values() and new[path].get(name) != stored
     ]
+
+
+# The records inside a type that pydantic stores, such as `Secret[Card]`, are described in a label.
+# `Stored`, `drops` and the writing of defaults do not reach them, so they are compared strictly: a
+# release may add a field with a default, or widen a type. Any other edit takes a migration.
+
+
+@lru_cache(maxsize=1024)
+def contents_of(codec: Opaque) -> str:
+    """Return the description of the outermost records, as JSON."""
+    forms = {cls: _form_of(cls) for cls in sorted(codec.classes, key=lambda cls: cls.__name__)}
+    inner = {cls: form.traits.classes if form else () for cls, form in forms.items()}
+    described = [
+        _describe(form.codec, ()) if form else _names_only(cls)
+        for cls, form in forms.items()
+        if not any(cls in inner[other] and other not in inner[cls] for other in forms)
+    ]
+    # The first record adds nothing to a path.
+    parts = {f"({at})" if at else "": one for at, one in enumerate(described)}
+    return json.dumps({CUSTOM: parts}, sort_keys=True)
+
+
+def edits_inside(where: str, stored: str, declared: str) -> list[Loss]:
+    """Return a loss for each edit between two descriptions that pydantic could misread."""
+    return [
+        Loss(loss.cause, where, f"{loss.problem}, inside a type that pydantic stores as a whole")
+        for loss in differences(where, json.loads(stored), json.loads(declared))
+    ]
+
+
+def _form_of(cls: type) -> ValueType | None:
+    """A class with our codecs, or None if we have none for its fields."""
+    try:
+        form = ValueType(cls, cls.__name__)
+    except ConfigError:
+        return None
+    return form if form.traits.records else None
+
+
+def _names_only(cls: type) -> Type:
+    return {"record": {f".{name}{OPTIONAL}": {CUSTOM: {}} for name in names_by_alias(cls)}}
+
+
+def _describe(codec: Codec, outer: tuple[Codec, ...]) -> Type:
+    """Like `schema.describe`, with the names of fields that pydantic writes."""
+    if codec in outer:
+        return {f"enclosing record {outer.index(codec)}": {}}
+    if isinstance(codec, RecordCodec):
+        aliases = {name: alias for alias, name in names_by_alias(codec.cls).items()}
+        fields = {}
+        for field, inner in codec.fields:
+            name = aliases.get(field.name, field.name) + OPTIONAL * (not field.is_required)
+            fields[f".{name}"] = _describe(inner, (*outer, codec))
+        return {"record": fields}
+
+    parts = [(edge, _describe(edge.codec, outer)) for edge in edges_of(codec)]
+    if isinstance(codec, Choice):
+        return {name + edge.label: one[name] for edge, one in parts for name in one}
+    if parts:
+        return {" ".join(describe(codec)): {edge.path: one for edge, one in parts}}
+    # The names of numbered members count too, since two of them may swap their numbers.
+    enums = [info.cls for info in getattr(codec, "infos", ()) if isinstance(info, EnumType)]
+    numbered = [one for cls in enums for one in cls if type(one.value) is int]
+    return describe(codec) | {f"{one.name} = {one.value}": {} for one in numbered}

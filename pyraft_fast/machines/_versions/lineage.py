@@ -132,7 +132,7 @@ class Lineage:
         self.recorded.clear()
         before = self._entry
         entry = self._entry = catalog.decode(self._entry_bytes)
-        if (entry.recorded_class, entry.history) != (before.recorded_class, before.history):
+        if entry.recorded_class != before.recorded_class:
             self.evidence.clear()
         # A class must describe itself in the same way as the entry. Without one, the level decides.
         # `has_own_codecs` is False for the legacy description, which applies below level 9.

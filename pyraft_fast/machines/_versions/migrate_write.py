@@ -29,6 +29,7 @@ from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.migrate_signals import MetUnknownFields, Misread, TooManyItems
 from pyraft_fast.machines._versions.conversion import Convert, TableConverter
 from pyraft_fast.machines._versions.converters import like_a_command
+from pyraft_fast.machines._versions.index_verdicts import check_migrated
 from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.stores import swap
 from pyraft_fast.machines._versions.transition import Transition
@@ -61,12 +62,12 @@ class MigrateWrite:
         self._converters = converters
         self._conversions = conversions
 
-    def run(self, items_max: int, is_alone: bool = False) -> None:
+    def run(self, items_max: int, is_alone: bool = False, may_pause: bool = True) -> None:
         """Convert the single values and run `migrate`. The caller must capture the changes.
 
         Raises TooManyItems if it loops over a table with more than `items_max` items, or changes
         more than three times as many in all. 0 sets no limit. With `is_alone`, it may change no
-        other machine.
+        other machine. Without `may_pause`, we trust the rehearsal's search for duplicates.
         """
         transaction, fields = self._transaction, self.release.machine._fields
         self._plan.check()
@@ -83,6 +84,8 @@ class MigrateWrite:
             transaction.settle()
             self._check_size(items_max, is_alone)
             self._plan.check(has_migrated=True)
+            if may_pause:
+                check_migrated(self._transition)
             for name in self._transition.drops:  # tables are emptied when the switch is applied
                 fields.remove(name)
             self._register_leases()

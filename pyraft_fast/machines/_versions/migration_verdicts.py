@@ -13,10 +13,11 @@ from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.evolution import key_losses
 from pyraft_fast.machines._versions.field_verdicts import with_remedy
 from pyraft_fast.machines._versions.labels import labels, relabelings, reuses
+from pyraft_fast.machines._versions.losses import strict_losses
+from pyraft_fast.machines._versions.options import layout_losses, options_in, recorded_options
 from pyraft_fast.machines._versions.schema import TABLE, record_fields, stored_type
-from pyraft_fast.machines._versions.strict_comparison import strict_losses
 from pyraft_fast.machines._versions.transition import Transition, is_assigned
-from pyraft_fast.machines._versions.verdicts import Fate, Verdict, noted, refused
+from pyraft_fast.machines._versions.verdicts import Fate, Verdict, refused
 
 
 def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
@@ -36,7 +37,7 @@ def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
         reasons = [] if is_final else [*_converter_reasons(transition, field)]
         yield refused(field, *reasons) if reasons else Verdict(field, Fate.CONVERTED)
         if converter.source != field:
-            yield Verdict(converter.source, Fate.MOVED, reasons=[f"to {field}"])
+            yield Verdict(converter.source, Fate.MOVED, detail=f"to {field}")
     for field in transition.drops:
         reasons = [*_drop_reasons(transition, field)]
         yield (
@@ -65,42 +66,25 @@ def _source(transition: Transition) -> Iterator[Verdict]:
             f"{max(named)}. Name the class of version {version} in earlier=[...], and leave out "
             "the converters, `migrate` and `drops` that have run already",
         )
-    elif version not in lineage.releases:
-        yield noted(
-            "",
-            Fate.MIGRATED,
-            f"{lineage.name} has version {version}, whose class this program lacks. Make sure that "
-            f"version {release.version} still has all of its converters and its `migrate`",
-        )
 
 
 def compare_skipped(transition: Transition, is_final: bool) -> Iterator[Verdict]:
-    """Refuse a migration if nothing shows that its class was written for the stored data.
+    """Refuse a migration without the class of the stored version, unless there are no data.
 
-    After the switch, programs delete the old class and their converters. If an older backup then
-    meets that class, its 100 euros would become 100 cents. A `migrate` or a `drops` may have
-    outlived the converters, so it does not show that the migration is whole.
-
-    Without the old class, we therefore ask for code that names a stored field: a converter, or the
-    drop of a whole field, which published manuals show without `earlier`.
+    After the switch, programs delete the old class and some or all of their converters. If an older
+    backup then met that class, its 100 euros would become 100 cents.
     """
     lineage, version = transition.lineage, transition.old_version
     if not (is_final and transition.is_migration) or version in lineage.releases:
         return
-    if transition.converters or any(
-        name in transition.old_entry.schema or transition.has_data(name)
-        for name in transition.drops
-    ):
-        return
-    # A machine that has stored only its version has no data to misread. `dict.keys` bypasses the
-    # store's own iteration, which would record a use of all keys.
+    # `dict.keys` bypasses the store's own iteration, which would record a use of all keys.
     stores = stores_of(lineage.transaction.databases, lineage.name)
     if any(name != VERSION for store in stores for name in dict.keys(store.data)):
         yield refused(
             "",
-            f"the data have version {version}, but this program has neither that class nor a "
-            f"converter. Deploy the release that introduced version {transition.release.version} "
-            "first. If the data need no converter, name the old class in earlier=[...]",
+            f"the data have version {version}, but this program lacks that class. Deploy the "
+            f"release that introduced version {transition.release.version} first. If this is that "
+            "release, name the old class in earlier=[...]",
         )
 
 
@@ -217,6 +201,8 @@ def _converter_losses(transition: Transition, name: str) -> list[str]:
     # number of one that was rolled back.
     misread = relabelings(source, entry.labels.get(source, {}), names)
     misread += reuses(source, entry.withdrawn_from(source), names)
+    own = options_in(parameter.codec, "[]" if is_table else "")
+    misread += layout_losses(source, recorded_options(entry, source, own), own)
     return problems or [*map(str, misread)]
 
 

@@ -41,9 +41,9 @@ from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.command_schemas import command_schema
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.losses import differences
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import Type, declared_paths
-from pyraft_fast.machines._versions.strict_comparison import differences
 
 OUTLINE_BYTES_MAX: Final = 16 * MIB  # after decompression
 OWN: Final = ""  # in place of this node's id

@@ -4,8 +4,8 @@ Stored bytes do not say what they mean: 100 may be euros or cents, and 2 may be 
 catalog has their types, and only the chain of classes has their units. A plan compares the class
 with both. Everyone who judges a release reads the same verdicts:
 
-    a node                refuses the class if one is REFUSED, and logs the notes
-    a migration           fails on a REFUSED one, before `migrate` runs or after
+    a node                does not use the class if one is a refusal
+    a migration           fails on a refusal, before `migrate` runs or after
     `versions --program`  prints them all, and fails where those two would
 """
 
@@ -18,6 +18,7 @@ from pyraft_fast.machines._versions import (
     call_verdicts,
     field_verdicts,
     history_verdicts,
+    index_verdicts,
     migration_verdicts,
     rename_verdicts,
 )
@@ -25,7 +26,7 @@ from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.losses import Loss
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import Conflict, Severity, Verdict, reasons_in
+from pyraft_fast.machines._versions.verdicts import Conflict, Fate, Verdict, refusals_in
 
 REASONS_SHOWN: Final = 3
 
@@ -39,14 +40,13 @@ class Plan:
         self.verdicts = self._compare(has_migrated=False)
 
     def _compare(self, has_migrated: bool) -> list[Verdict]:
-        """Give each path its gravest verdict.
+        """Give each path its first refusal, or else the first verdict that reports a change.
 
         `migrate` may put things right, as by clearing a dict whose type has changed. So the plan of
         a migration is complete only with `has_migrated`, in the settled write that has run it.
         """
         transition = self.transition
         is_final = has_migrated or not transition.is_migration
-        takes_calls = transition.is_migration or not transition.lineage.program.is_copy
         calls = chain(
             call_verdicts.compare_timers(transition, is_final, self._passed_on),
             call_verdicts.compare_commands(transition),
@@ -56,10 +56,16 @@ class Plan:
             *migration_verdicts.compare(transition, is_final),
             *history_verdicts.compare(transition, is_final),
             *field_verdicts.compare(transition, is_final),
-            *(calls if takes_calls else ()),
+            *(calls if transition.will_serve else ()),
+            *index_verdicts.compare(transition),
             *migration_verdicts.compare_skipped(transition, is_final),
         ):
-            if verdict.path not in by_path or verdict.severity > by_path[verdict.path].severity:
+            known = by_path.get(verdict.path)
+            if (
+                known is None
+                or known.fate is Fate.KEPT
+                or (verdict.refusals and not known.refusals)
+            ):
                 by_path.pop(verdict.path, None)  # refusals stay in the order of their causes
                 by_path[verdict.path] = verdict
         return [*by_path.values()]
@@ -67,7 +73,7 @@ class Plan:
     def check(self, has_migrated: bool = False) -> None:
         """Compare again, since an empty field may have got data. Raises CommandError."""
         self.verdicts = self._compare(has_migrated)
-        for reason in reasons_in(self.verdicts, Severity.REFUSED):
+        for reason in refusals_in(self.verdicts):
             raise CommandError(reason)
         if has_migrated and (question := self.open_question()):
             raise CommandError(question)
@@ -75,31 +81,31 @@ class Plan:
     def open_question(self) -> str:
         """Return the refusal if this class takes part in what may be a rename, or "".
 
-        That depends on the program's other machines. We leave out those whose `migrate` has yet to
-        run, and the new ones that wait for it, since it may copy the data.
+        That depends on the program's other machines. We leave out new ones that wait for a
+        `migrate`, since it may fill them.
         """
         own = rename_verdicts.changes_in(self.transition, self.verdicts)
         lineage = self.transition.lineage
-        if not own.exist or (lineage.program.is_copy and not self.transition.is_migration):
+        if not own.exist or not self.transition.will_serve:
             return ""
         others = [other for other in lineage.program.lineages.values() if other is not lineage]
         # Others matter only if data vanish. Many new machines must not all plan for each other.
         if not (own.removed or any(map(_may_remove, others)) or lineage.program.abandoned()):
             others = []
-        plans = [next_plan(other) for other in others if not other.awaited()]
+        plans = [_next_plan(other) for other in others if not other.awaited()]
         changes = [
             rename_verdicts.changes_in(plan.transition, plan.verdicts)
             for plan in plans
-            if plan is not None and not plan.transition.runs_migrate
+            if plan is not None
         ]
-        return rename_verdicts.question(own, changes, self.transition.runs_migrate)
+        return rename_verdicts.question(own, changes)
 
     def note_passed_on(self, command: str) -> None:
         """Record that a converter has returned a timer for this write untouched."""
         self._passed_on.add(command)
 
 
-def next_plan(lineage: Lineage) -> Plan | None:
+def _next_plan(lineage: Lineage) -> Plan | None:
     """The plan of the class that is in charge or about to take over, if the program has one."""
     release = _next_release(lineage)
     return None if release is None else Plan(lineage, release)
@@ -124,7 +130,7 @@ def conflict_of(lineage: Lineage, release: Release) -> Conflict:
     then refuses the machine's commands, while nodes with the old class go on serving.
     """
     plan = Plan(lineage, release)
-    refusals = [verdict for verdict in plan.verdicts if verdict.severity is Severity.REFUSED]
+    refusals = [verdict for verdict in plan.verdicts if verdict.refusals]
     if losses := [loss for verdict in refusals for loss in verdict.losses]:
         return Conflict.public(_other_fields_text(lineage, release, losses[:REASONS_SHOWN]))
     if not (lineage.next or lineage.awaited()) and (question := plan.open_question()):
@@ -132,7 +138,7 @@ def conflict_of(lineage: Lineage, release: Release) -> Conflict:
     if not refusals:
         return Conflict.public("")
 
-    reason = refusals[0].reasons[0]
+    reason = refusals[0].refusals[0]
     if not refusals[0].quotes_data:
         return Conflict.public(reason)
     return Conflict(f"{lineage.name} has data that this release cannot use; {SEE_STATUS}", reason)

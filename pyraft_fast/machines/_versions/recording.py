@@ -11,23 +11,39 @@ part of each switch.
 from copy import deepcopy
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from pyraft_fast._base.serialization import packb
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.carry_over import (
     complete_fields,
     first_defaults_of,
+    former_integers,
     has_recorded_calls,
     replaced_fields,
     retyped_fields,
 )
-from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
+from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key, checksum
+from pyraft_fast.machines._versions.command_schemas import argument_losses, count_losses
 from pyraft_fast.machines._versions.compatibility import evolution_of
 from pyraft_fast.machines._versions.description import Description
-from pyraft_fast.machines._versions.history_recording import history_of
+from pyraft_fast.machines._versions.history import (
+    FORMER_SCHEMAS_MAX,
+    MIGRATIONS_MAX,
+    UNDOINGS_MAX,
+    History,
+    Steps,
+)
 from pyraft_fast.machines._versions.labels import Labels, withdrawn
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.options import other_changes
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import Schema, declared_paths, field_of_path
+from pyraft_fast.machines._versions.schema import (
+    Schema,
+    alternatives_by_path,
+    declared_paths,
+    field_of_path,
+)
 
 ROLLBACK_TARGETS_MAX: Final = 32
 
@@ -233,3 +249,101 @@ def with_new_members(release: Release, entry: CatalogEntry) -> dict[str, Labels]
             by_path = members.setdefault(field, {})
             by_path[path] = unclaimed[path] | by_path.get(path, {})
     return members
+
+
+# The entry's history
+
+
+def history_of(release: Release, entry: CatalogEntry) -> History | None:
+    """Return the history after `release` has taken over from `entry`, or None below level 12.
+
+    For a class that is recorded already, it equals the entry's.
+    """
+    if not release.rules.records_history:
+        return None
+    old, new = entry.history or History(), release.current
+    migrations = {steps.version: steps for steps in old.migrations}
+    if steps := _steps(release, entry, migrations.get(release.version)):
+        migrations[release.version] = steps
+    history = History(
+        migrations=[*migrations.values()][-MIGRATIONS_MAX:],
+        commands=new.commands,
+        former_commands=_former_commands(release, old) if entry.version == release.version else {},
+        unannotated=new.unannotated,
+        deleted=sorted({*old.deleted, *release.dropped} - declared_paths(new.schema)),
+        integers=former_integers(release, entry),
+        display=new.display,
+    )
+    if not release.rules.records_options:
+        return replace(history, migrations=[replace(one, logic={}) for one in history.migrations])
+
+    # Paths that the class lacks keep their options, since their data and timers may stay.
+    replaced = replaced_fields(release, entry)
+    options = {name: paths for name, paths in (old.options or {}).items() if name not in replaced}
+    for name, paths in new.options.items():
+        options[name] = options.get(name, {}) | paths
+    undoings = _undoings(release, old, history) if entry.version == release.version else []
+    return replace(history, options=options, unique=sorted(new.unique.values()), undoings=undoings)
+
+
+def _undoings(release: Release, old: History, new: History) -> list[str]:
+    """Return the lines that the earlier classes of this version would have to accept."""
+    lines = [*old.undoings]
+    for name, paths in (old.options or {}).items():
+        own = release.current.options.get(name, {})
+        lines += [change.line for change in other_changes(name, own, paths)]
+    before, after = old.steps_to(release.version), new.steps_to(release.version)
+    if before is not None and before != after:
+        lines.append(before.line)
+    return [*dict.fromkeys(lines)][-UNDOINGS_MAX:]
+
+
+def _steps(release: Release, entry: CatalogEntry, known: Steps | None) -> Steps | None:
+    """Return the steps that count as run for a class's version, or None if they are unknown."""
+    own = release.steps
+    if 0 < entry.version < release.version:
+        return replace(own, former_types=_former_types(release, entry))
+    if known is None:
+        # The program may have deleted its steps, and may yet go back to the release that has them.
+        return None if own.is_empty else own
+    # The plan has accepted further or edited steps, so from now on we compare with those. Release
+    # 0.12 keeps the first code, and would record its class again whenever it leads.
+    first, last = (known, own) if release.rules.records_options else (own, known)
+    return replace(
+        known,
+        converters=first.converters | last.converters,
+        migrate=first.migrate if last.migrate is None else last.migrate,
+        drops=sorted({*known.drops, *own.drops}),
+        logic=known.logic | own.logic,
+    )
+
+
+def _former_types(release: Release, entry: CatalogEntry) -> dict[str, list[str]]:
+    """The old alternatives at the paths whose type a migration's code changes."""
+    converters = release.shape.converters
+    found: dict[str, list[str]] = {}
+    for field in release.schema if release.steps.migrate is not None else converters:
+        source = converters[field].source if field in converters else field
+        before = alternatives_by_path(field, entry.schema.get(source, {}))
+        after = alternatives_by_path(field, release.schema[field])
+        found |= {path: old for path, old in before.items() if old and after.get(path, old) != old}
+    return found
+
+
+def _former_commands(release: Release, old: History) -> dict[str, list[int]]:
+    """Return the earlier schemas of each command whose arguments mean the same as the class's.
+
+    An internal write may go from euros to cents while no timer waits. Going back is then no less
+    of a change, so its list begins anew.
+    """
+    former = {}
+    for name, schema in release.current.commands.items():
+        checksums = old.former_commands.get(name, [])
+        if (before := old.commands.get(name, schema)) != schema:
+            losses = [*count_losses(name, before, schema)]
+            if checksum(schema) not in checksums:
+                losses += argument_losses(name, before, schema, release.shape.methods[name])
+            checksums = [] if losses else [*dict.fromkeys([*checksums, checksum(before)])]
+        if checksums:
+            former[name] = checksums[-FORMER_SCHEMAS_MAX:]
+    return former

@@ -36,14 +36,14 @@ from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import INTERNAL_MACHINES, Lineage, OldLogs
 from pyraft_fast.machines._versions.local import local_entries
 from pyraft_fast.machines._versions.outlines import Outlines
-from pyraft_fast.machines._versions.plan import conflict_of, next_plan
+from pyraft_fast.machines._versions.plan import conflict_of
 from pyraft_fast.machines._versions.recording import is_recorded
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.rename_verdicts import keeping_name
 from pyraft_fast.machines._versions.status import VersionStatus
 from pyraft_fast.machines._versions.steps import MigrationSteps, Step
 from pyraft_fast.machines._versions.timer_reads import TimerReader
-from pyraft_fast.machines._versions.verdicts import Conflict, Severity, reasons_in
+from pyraft_fast.machines._versions.verdicts import Conflict
 
 
 class Registry(MachineVersions):
@@ -183,7 +183,7 @@ class Registry(MachineVersions):
         return catalog.entry_of(self._transaction.databases, machine)
 
     def warnings(self) -> list[str]:
-        """Return texts for the node's log: stored machines without a class, and likely mistakes."""
+        """Return texts for the node's log: stored machines without a class, and idle code."""
         warnings = [
             f"this node holds the state of a machine {name!r}, which this program does not have; "
             f"if its class was renamed, {keeping_name(name)}"
@@ -195,10 +195,7 @@ class Registry(MachineVersions):
                     f"{name}.migrate never runs, because its class has version 1; give it a higher "
                     "one, or fill a new machine from the `migrate` of another"
                 )
-        plans = filter(None, map(next_plan, self.lineages.values()))
-        return warnings + [
-            note for plan in plans for note in reasons_in(plan.verdicts, Severity.NOTE)
-        ]
+        return warnings
 
     def awaited_by(self, lineage: Lineage) -> str:
         """Return the machine for whose migration a new machine must wait, or "".

@@ -19,6 +19,7 @@ from pyraft_fast._commands.fingerprint import (
     tree_of,
     unwrapped,
 )
+from pyraft_fast._commands.reach import logic_of
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._store.kinds import Kinds
@@ -183,7 +184,13 @@ class Release:
         }
         runs_migrate = self.runs_migrate(self.version - 1)
         migrate = _body_checksum(self.shape.kind.migrate) if runs_migrate else None
-        return Steps(self.version, converters, migrate, sorted(self.shape.drops))
+        functions: dict[str, Any] = {
+            field: one.function for field, one in self.shape.converters.items()
+        }
+        if runs_migrate:
+            functions[""] = self.shape.kind.migrate
+        logic = {name: logic_of(function, self.shape.kind) for name, function in functions.items()}
+        return Steps(self.version, converters, migrate, sorted(self.shape.drops), logic=logic)
 
     def _migration_codes(self) -> list[int]:
         """The fingerprints of the converters and of `migrate`."""
@@ -197,9 +204,18 @@ class Release:
         summary = self._migration_summary(self.declared.schema)
         return catalog.checksum([summary, self._migration_codes(), *sorted(self.dropped)])
 
-    @cached_property
+    @property
     def interface(self) -> int:
-        """A checksum of what the catalog's history records, and `code` leaves out."""
+        """A checksum of what the catalog's history records at this level, and `code` leaves out."""
+        return self._interface if self.rules.records_options else self._level12_interface
+
+    @cached_property
+    def _interface(self) -> int:
+        options, unique = self.declared.options, sorted(self.declared.unique.values())
+        return catalog.checksum([self._level12_interface, options, unique, self.steps.logic])
+
+    @cached_property
+    def _level12_interface(self) -> int:
         declared = self.declared
         return catalog.checksum([declared.commands, declared.unannotated, declared.display])
 

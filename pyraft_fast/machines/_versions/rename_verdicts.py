@@ -54,10 +54,10 @@ def changes_in(transition: Transition, verdicts: Sequence[Verdict]) -> Changes:
     )
 
 
-def question(own: Changes, others: Sequence[Changes], has_migrated: bool) -> str:
+def question(own: Changes, others: Sequence[Changes]) -> str:
     """Return why the class of `own` is refused, or "".
 
-    With `has_migrated`, its `migrate` has run in the open write, and may have filled new fields.
+    A `migrate` settles nothing here, since it cannot read a field that its class has removed.
     """
     program = [own, *others]
     if own.is_new and (lost := own.transition.lineage.program.abandoned()):
@@ -68,15 +68,8 @@ def question(own: Changes, others: Sequence[Changes], has_migrated: bool) -> str
             "with neither of them, and send RAFT.UPGRADE"
         )
 
-    def unfilled(one: Changes) -> dict[str, str]:
-        return {
-            one.named(path): line
-            for path, line in one.added.items()
-            if not (has_migrated and one.transition.has_filled(path))
-        }
-
-    own_added = unfilled(own)
-    added = own_added | {path: line for one in others for path, line in unfilled(one).items()}
+    own_added = {own.named(path): line for path, line in own.added.items()}
+    added = {one.named(path): line for one in program for path, line in one.added.items()}
     removed = [one.named(path) for one in program for path in one.removed]
     if added and removed and (own_added or own.removed):
         return (

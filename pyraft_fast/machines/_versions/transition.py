@@ -4,15 +4,13 @@ from functools import cached_property
 
 from pyraft_fast.machines._state.migrate_signals import Mismatch
 from pyraft_fast.machines._state.store_view import StoreView
-from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.carry_over import is_rollback
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.history import Steps
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import TABLE, field_of_path
-from pyraft_fast.machines._versions.stored_paths import FieldData
+from pyraft_fast.machines._versions.schema import TABLE
 
 
 class Transition:
@@ -28,6 +26,8 @@ class Transition:
         self.old_entry = old_entry
         self.old_version = lineage.version
         self.is_migration = 0 < self.old_version < release.version
+        # False for a report on a copy of the data, which no caller, timer or other node reaches.
+        self.will_serve = self.is_migration or not lineage.program.is_copy
         # By the field that gets their result.
         self.converters = release.shape.converters if self.is_migration else {}
         self.drops = release.shape.drops if self.is_migration else ()
@@ -59,11 +59,35 @@ class Transition:
         }
         return [by_version[at] for at in sorted(by_version) if 1 < at <= self.old_version]
 
+    def accepts(self, line: str, release: Release | None = None) -> bool:
+        """Whether a class, by default the new one, says that it means a difference.
+
+        A rollback need not, since it was written before that difference.
+        """
+        history, kind = self.old_entry.history, (release or self.release).shape.kind
+        return line in kind.machine_accepts or (history is not None and line in history.undoings)
+
+    def may_be_running(self, release: Release) -> bool:
+        """Whether an entry from before level 13 fits a class, which must then go on serving."""
+        entry = self.lineage.entry
+        if entry.has_options or entry.version not in (0, release.version):
+            return False
+        has_commands = entry.history is None or entry.history.commands == release.current.commands
+        return has_commands and entry.schema in ({}, release.schema)
+
     @cached_property
     def converted_classes(self) -> dict[type, str]:
-        """The outermost record class of each field that is converted, with that field's name."""
-        forms = self.release.shape.value_types
-        return {forms[name].classes[0]: name for name in self.converters if forms[name].classes}
+        """The record classes whose values a converter changes, with the name of its field.
+
+        That is the outermost class of each field. `converters` adds the inner ones as it sees them
+        change. In an empty field it sees nothing, so there all classes count.
+        """
+        found: dict[type, str] = {}
+        for name, converter in self.converters.items():
+            classes = self.release.shape.value_types[name].classes
+            is_empty = not (self.has_data(converter.source) or self.has_data(name))
+            found |= dict.fromkeys(classes if is_empty else classes[:1], name)
+        return found
 
     def store_name(self, field: str) -> str:
         return f"{self.lineage.name}.{field}"
@@ -116,20 +140,6 @@ class Transition:
         """Whether `migrate` has written every unexpired value of a field."""
         table, written = self.release.tables.get(field), self.written_names(field)
         return field in written if table is None else written.issuperset(table.store.live_keys())
-
-    def has_filled(self, path: str) -> bool:
-        """Whether `migrate` has stored anything but the default at a path that the class adds."""
-        field = field_of_path(path)
-        written = self.written_names(field)
-        if path == field:
-            return bool(written)
-        start = field + "[]" * (field in self.release.tables)
-        default = self.release.description.defaults.get(field, {}).get(path.removeprefix(start))
-        changes = self.release.view_of(field).changes
-        stored = {name: changes[name] for name in written if changes.get(name) is not None}
-        data = FieldData(field, self.release.schema[field], stored, [path])
-        values = (value for name in stored for value in data.values_of(name).get(path, ()))
-        return any(default is None or value != decode(default) for value in values)
 
     def is_replaced(self, field: str) -> bool:
         """Whether `migrate` has assigned or removed every unexpired value of a stored field."""

@@ -1,7 +1,7 @@
 """What a release does to one stored path, command or waiting timer, and whether it may."""
 
 from collections.abc import Iterable, Sequence
-from enum import Enum, IntEnum
+from enum import Enum
 from typing import NamedTuple
 
 from pyraft_fast.machines._versions.losses import Loss
@@ -29,27 +29,20 @@ class Fate(Enum):
     REMOVED = "removed"
 
 
-class Severity(IntEnum):
-    """Whether a verdict passes. The check of a release and every node act on it alike."""
-
-    NONE = 0
-    NOTE = 1  # it passes, since nothing is misread, but its reasons are shown
-    REFUSED = 2
-
-
 class Verdict(NamedTuple):
     """The fate of a path such as "seats[].price", or of a command such as "sell()".
 
-    The empty path stands for the whole machine. Each reason ends with the line that would settle
-    it. A new field has a `declaration` if the program has yet to say that it is not a renamed one.
-    `losses` has the findings behind the reasons, if a field's type does not fit. With
-    `quotes_data`, the reasons may name a key or a value, which not every caller may see.
+    The empty path stands for the whole machine. A verdict passes unless it has `refusals`, each of
+    which ends with the line that would settle it. `detail` has a few words for the plan's table. A
+    new field has a `declaration` if the program has yet to say that it is not a renamed one.
+    `losses` has the findings behind the refusals, if a field's type does not fit. With
+    `quotes_data`, they may name a key or a value, which not every caller may see.
     """
 
     path: str
     fate: Fate
-    severity: Severity = Severity.NONE
-    reasons: Sequence[str] = ()
+    refusals: Sequence[str] = ()
+    detail: str = ""
     declaration: str = ""
     losses: Sequence[Loss] = ()
     quotes_data: bool = False
@@ -69,7 +62,7 @@ class Conflict(NamedTuple):
 
 def refused(path: str, *reasons: str, fate: Fate = Fate.MISREAD) -> Verdict:
     """A verdict that keeps the class from using the state."""
-    return Verdict(path, fate, Severity.REFUSED, reasons)
+    return Verdict(path, fate, reasons)
 
 
 def refused_for_item(path: str, reason: str) -> Verdict:
@@ -77,11 +70,11 @@ def refused_for_item(path: str, reason: str) -> Verdict:
     return refused(path, reason)._replace(quotes_data=True)
 
 
-def noted(path: str, fate: Fate, reason: str) -> Verdict:
-    """A verdict that passes, but that the author should know of."""
-    return Verdict(path, fate, Severity.NOTE, [reason])
+def refusals_in(verdicts: Iterable[Verdict]) -> list[str]:
+    """The reasons of all verdicts that do not pass."""
+    return [reason for verdict in verdicts for reason in verdict.refusals]
 
 
-def reasons_in(verdicts: Iterable[Verdict], severity: Severity) -> list[str]:
-    """The reasons of the verdicts that have this severity."""
-    return [reason for one in verdicts if one.severity is severity for reason in one.reasons]
+def accepting(line: str) -> str:
+    """The advice for a difference that is harmless if the class lists `line` in `accepts`."""
+    return f"give the class `accepts=[{line!r}]`"

@@ -1,5 +1,6 @@
 """Records and machines that change from one release to the next."""
 
+import re
 from dataclasses import make_dataclass
 from enum import Enum
 from types import FunctionType
@@ -41,3 +42,9 @@ def renting(members, since=None, **options):
 
     rent.__annotations__ = {"kind": Enum("Kind", members), "return": str}
     return machine({"n": int}, {"n": 0, "rent": write(since=since)(rent)}, **options)
+
+
+def advised_line(refusal: str) -> str:
+    """The text that a refusal tells the author to put into `accepts`."""
+    (line,) = re.findall(r"`accepts=\['(.*?)'\]`", refusal)
+    return line

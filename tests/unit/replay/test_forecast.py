@@ -6,7 +6,7 @@ from uuid import UUID, uuid4
 
 import pytest
 
-from pyraft_fast import Index, Timers, converts
+from pyraft_fast import Index, converts
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, TryAgain
@@ -25,7 +25,7 @@ def test_a_migration_that_drops_a_field_of_a_record_says_so() -> None:
         "m: version 1 -> 2",
         '  t[].fax   deleted   1 item, such as "555"',
     ]
-    assert found["warnings"] == found["refused"] == []
+    assert found["refused"] == []
 
 
 def test_a_member_that_gets_another_name_is_listed() -> None:
@@ -37,13 +37,13 @@ def test_a_member_that_gets_another_name_is_listed() -> None:
 
 
 def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
-    def warnings(default):
+    def costs(default):
         old, new = account(), account(("id", UUID | None, default))
         bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old(1)))
-        return "".join(forecast(bench.store, bench.versions, {})["warnings"])
+        return "".join(forecast(bench.store, bench.versions, {})["costs"])
 
-    assert warnings(field(default_factory=uuid4)).count("generated default") == 1
-    assert "generated default" not in warnings(None)
+    assert costs(field(default_factory=uuid4)).count("generated default") == 1
+    assert "generated default" not in costs(None)
 
 
 def test_the_work_of_filling_grows_only_with_the_items(monkeypatch) -> None:
@@ -69,10 +69,10 @@ def test_an_argument_that_would_become_another_member_is_reported(since, count) 
     assert "".join(refused).count("has CELLO sent as 2, but declared as 3") == count
 
 
-def test_a_filling_that_has_not_ended_is_announced() -> None:
-    def warnings(before):
-        bench = Bench(machine({"t": dict[str, account(("vat", int, 7))]}), before=before)
-        return " ".join(forecast(bench.store, bench.versions, {})["warnings"])
+def test_a_factory_cannot_replace_a_default_that_is_not_stored_yet() -> None:
+    def refusals(before, default):
+        bench = Bench(machine({"t": dict[str, account(("vat", int, default))]}), before=before)
+        return " ".join(forecast(bench.store, bench.versions, {})["refused"])
 
     def second():
         kind = machine({"t": dict[str, account(("vat", int, 19))]})
@@ -80,8 +80,9 @@ def test_a_filling_that_has_not_ended_is_announced() -> None:
 
     unfilled = second()
     unfilled.versions.apply(None, next(unfilled.versions.local_entries(unfilled.lineage)))
-    assert "still being filled" in warnings(unfilled)
-    assert "still being filled" not in warnings(second().migrate())
+    assert "would lose the default" in refusals(unfilled, field(default_factory=lambda: 7))
+    assert not refusals(unfilled, 7)
+    assert not refusals(second().migrate(), field(default_factory=lambda: 7))
 
 
 def test_the_new_class_does_not_read_what_an_earlier_one_fills() -> None:
@@ -101,16 +102,23 @@ def test_the_new_class_does_not_read_what_an_earlier_one_fills() -> None:
 
 @pytest.mark.parametrize("place", ["set", "dict", "table"])
 def test_keys_that_a_release_no_longer_tells_apart_are_not_merged_in_silence(place) -> None:
-    def start(is_compared, before=None):
+    def start(is_compared, before=None, level=13):
         key = account(("label", str, field(compare=is_compared)), frozen=True)
         hints = {"set": dict[str, set[key]], "dict": dict[str, dict[key, int]]}
-        return key, Bench(machine({"t": hints.get(place, dict[key, int])}), before=before)
+        return key, Bench(
+            machine({"t": hints.get(place, dict[key, int])}), before=before, level=level
+        )
 
-    key, first = start(True)
+    key, first = start(True, level=12)
     both = {key(1, "gold"): 3, key(1, "black"): 8}
     stored = {"set": {"a": {*both}}, "dict": {"a": both}, "table": both}[place]
     first.migrate()(lambda m: m.t.update(stored))
     assert not forecast(first.store, first.versions, {})["refused"]
+    _, refused = start(False, Bench(first.lineage.newest.shape.kind, before=first).migrate())
+    with pytest.raises(CommandError, match="from 'by all fields' to 'by all fields but label'"):
+        refused.migrate()
+
+    # A catalog of release 0.12 does not record that, so only the data can tell.
     key, second = start(False, first)
     [refusal] = forecast(second.store, second.versions, {})["refused"]
     assert "cannot use 1 of the values in m.t" in refusal
@@ -133,15 +141,8 @@ def test_a_new_default_that_does_not_fit_its_type_is_reported(default, count) ->
     assert ["$.note" in refusal for refusal in refused] == [True] * count
 
 
-def test_the_removal_of_an_empty_field_of_timers_is_warned_about() -> None:
-    first = Bench(machine({"t": dict[str, int], "later": Timers})).migrate()
-    bench = Bench(machine({"t": dict[str, int]}), before=first)
-    [warning] = forecast(bench.store, bench.versions, {})["warnings"]
-    assert "m.later must stay empty during the rollout" in warning
-
-
 @pytest.mark.parametrize("count", [2, thresholds.migrated_items_max + 1])
-def test_duplicates_that_a_converter_makes_are_reported_and_stay(count: int) -> None:
+def test_duplicates_that_a_converter_makes_refuse_the_migration(count: int) -> None:
     kind = account()
 
     def at_least_one(old: kind) -> kind:
@@ -151,6 +152,6 @@ def test_duplicates_that_a_converter_makes_are_reported_and_stay(count: int) -> 
     old = Bench(machine(fields, index)).migrate()
     old(lambda m: m.t.update({number: kind(number) for number in range(count)}))
     new = release(old, fields, index | {"step": converts("t")(at_least_one)})
-    [warning] = forecast(new.store, new.versions, {})["warnings"]
-    assert "m.by is unique" in warning and "such as 0 and 1" in warning
-    assert new(lambda m: m.by[1].keys()) == [0, 1]
+    [refusal] = forecast(new.store, new.versions, {})["refused"]
+    assert "m.by is unique, but the items 0 and 1" in refusal
+    assert new(lambda m: m.by[1].keys()) == [1]

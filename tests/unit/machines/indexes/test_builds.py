@@ -177,7 +177,7 @@ def test_an_inspection_checks_the_last_value_of_every_item(seed: int) -> None:
     rng = Random(seed)
     replay = Replay(rng)
     table = replay.follower.lineage.newest.tables["orders"]
-    inspection, passed = Inspection(table), {}
+    passed = {}
 
     def check(name: str) -> str:
         if rng.random() < 0.2:
@@ -185,8 +185,9 @@ def test_an_inspection_checks_the_last_value_of_every_item(seed: int) -> None:
         passed[name] = table.data[name]
         return ""
 
-    replay.interleave(lambda: inspection.first_problem(check, ()))
-    while inspection.first_problem(check, ()):
+    inspection = Inspection(table, check)
+    replay.interleave(lambda: inspection.first_problem(()))
+    while inspection.first_problem(()):
         continue
     assert [passed[name] for name in table.data] == list(table.data.values())
 

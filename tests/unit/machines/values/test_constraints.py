@@ -252,7 +252,10 @@ def test_models_have_schemas_and_migrations() -> None:
     with pytest.raises(CommandError, match=r"t\[\].kind is stored as 'cat'"):
         Bench(machine({"t": dict[str, Dog]}, version=2), before=old).migrate()
     body = {"step": converts("t")(to_dog)}
-    run = Bench(machine({"t": dict[str, Dog]}, body, version=2), before=old).migrate()
+    earlier = [old.lineage.newest.shape.kind]
+    run = Bench(
+        machine({"t": dict[str, Dog]}, body, version=2, earlier=earlier), before=old
+    ).migrate()
     for version, default in ((3, "EUR"), (4, "USD")):
         kind = pydantic.create_model("Grown", __base__=Dog, currency=(str, default))
         earlier = [run.lineage.newest.shape.kind]

@@ -98,7 +98,9 @@ def test_the_items_of_an_aliased_dict_keep_the_fields_of_another_release() -> No
     run = Bench(machine({"t": ByName[newer]}), level=11).migrate()
     run(lambda m: m.t.update(a=newer(name="Tom")))
     older = upgraded(Bench(machine({"t": Cats}), before=run, level=11).migrate())
-    again = Bench(machine({"t": ByName[newer]}), before=older).migrate()
+    again = Bench(
+        machine({"t": ByName[newer]}, accepts=["old values of t[].name"]), before=older
+    ).migrate()
     assert again(lambda m: m.t["a"].name) == "Tom"
 
 

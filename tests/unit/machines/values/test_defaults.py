@@ -282,10 +282,8 @@ def test_a_single_value_that_was_never_set_keeps_its_first_default() -> None:
     )
     run.migrate()
     assert run(lambda m: (m.currency, m.limit)) == ("EUR", 2)
-    (warning,) = run.versions.warnings()
-    assert warning.startswith("m.currency keeps the default that it has had so far")
     run(lambda m: setattr(m, "currency", "USD"))
-    assert not run.versions.warnings()
+    assert run(lambda m: m.currency) == "USD"
 
 
 def test_a_single_value_that_was_never_set_may_change_its_type() -> None:

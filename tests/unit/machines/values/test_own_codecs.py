@@ -22,7 +22,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._versions.strict_comparison import differences
+from pyraft_fast.machines._versions.losses import differences
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.specimens import Mixed, Open, Payment, Refund
 from tests.unit.machines.values.ways import answered, form_of, model, sent, stored
@@ -242,12 +242,12 @@ def web(monkeypatch):
 
 @pytest.mark.parametrize("count", [3, 30])
 def test_classes_that_contain_each_other_are_described_once_and_checked(web, count):
-    first, second, third, *_ = web(count, ("note", str))
+    first, second, third, *_ = web(count, ("note", str, ""))
     run = holding(first, first([third([second([], "secret")])]))
-    run = release(web(31, ("note", str))[0], run)
+    run = release(web(31, ("note", str, ""))[0], run)
     assert len(run.lineage.entry.encode()) < 40_000
     with pytest.raises(CommandError, match=r"t\[\].children\[\].note is stored as str"):
-        release(web(31, ("note", int))[0], run)
+        release(web(31, ("note", int, 0))[0], run)
     run = release(web(31)[0], run)
     assert [*run.lineage.entry.removed] == ["t[].children[].note"]
     assert b"secret" in raw(run)
@@ -255,7 +255,7 @@ def test_classes_that_contain_each_other_are_described_once_and_checked(web, cou
 
 
 def test_a_removed_field_gets_one_path_when_its_type_grows_large(web):
-    first = web(3, ("note", str))[0]
+    first = web(3, ("note", str, ""))[0]
     run = holding(first, first([]))
     run = release(web(3)[0], run)
     assert len(run.lineage.entry.removed) == 2

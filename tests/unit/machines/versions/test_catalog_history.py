@@ -92,7 +92,7 @@ def test_a_program_may_delete_its_migration_and_go_back_to_it(level, is_tidied):
     bench.store.agree(Agreement(12))
     assert bench.migrate().lineage.entry.history is not None
     for kind in tidy, whole, tidy:
-        bench = Bench(kind, before=bench).migrate()
+        bench = Bench(kind, before=bench, level=12).migrate()
     assert bench(lambda m: m.t["a"]) == 900
 
 
@@ -100,20 +100,6 @@ def test_the_running_release_of_an_old_catalog_goes_on_despite_its_idle_drops():
     running = machine({"t": dict[str, int]}, drops=["u"])
     bench = Bench(running, before=filled(11), level=11).migrate()
     assert Bench(running, before=Bench(running, before=bench).migrate()).migrate()
-
-
-def test_an_edited_converter_is_reported():
-    def corrected(old: int) -> int:
-        return 100 * old
-
-    first = filled()
-    second = release(first, TWO, converting("t")).migrate()
-    assert not second.versions.warnings()
-    edited = machine(TWO, {"step": converts("t")(corrected)}, version=2, earlier=[class_of(first)])
-    assert (
-        "edited migration does not run"
-        in Bench(edited, before=second).migrate().versions.warnings()[0]
-    )
 
 
 # Steps that would run twice

@@ -46,7 +46,7 @@ def following(before, kind, **options):
         (int, float, 2**60, LARGE, "would round"),
         (list[int], list[float], [7], [7, LARGE], "would round"),
         (str, State, "paid", "lost", "cannot be read"),
-        (str, Lenient, "open", "lost", "a member for each stored text"),
+        (str, Lenient, "open", "lost", "a member for each stored value"),
         (MayLack, Has, {"phone": "1"}, {}, "has no default any more"),
     ],
 )

@@ -110,16 +110,6 @@ def test_a_field_may_take_the_place_of_another_if_the_class_says_so(cluster: Clu
     assert deployed(cluster, PROGRAM) == SHOWN
 
 
-@pytest.mark.parametrize(
-    ("old", "new"), [("votes", "vote_log"), ("votes", "lastVote"), ("opened", "opened_by")]
-)
-def test_a_similar_name_with_another_type_is_taken_for_a_rename(cluster: Cluster, old, new) -> None:
-    source = PROGRAM.replace(f"{old}: int = 0", f"{old}: str = ''").replace(old, new)
-    [line] = advised(cluster, source)
-    assert "jam" in deployed(cluster, source.replace(f"{new}: str", line))
-    assert deployed(cluster, PROGRAM) == SHOWN
-
-
 def test_an_unrelated_field_may_come_as_another_goes(cluster: Cluster) -> None:
     source = PROGRAM.replace("votes: int = 0", "votes: str = ''").replace("votes", "note")
     with pytest.raises(CommandError, match="If they are unrelated") as refusal:
@@ -165,7 +155,7 @@ def test_the_data_of_a_removed_field_stay_and_keep_their_type(cluster: Cluster, 
 
 def test_the_name_that_is_advised_for_a_new_field_holds_no_other_data() -> None:
     removed = {"t[].phone": {"int": {}}, "t[].phone2": {"str": {}}}
-    evolution = Evolution(removed, {}, ())
+    evolution = Evolution(removed)
     evolution.bring_back("t[].phone", {"str": {}})
     assert '`phone: Annotated[str, Stored(name="phone3")]`' in evolution.losses[0].advice
 
@@ -432,7 +422,7 @@ class Euros(Machine, name="bank"):
 def test_a_migration_must_say_what_the_arguments_of_its_timers_mean() -> None:
     class Forgetful(Euros, name="bank", version=2): ...
 
-    class Cents(Euros, name="bank", version=2):
+    class Cents(Euros, name="bank", version=2, earlier=[Euros]):
         @converts("timers")
         @staticmethod
         def to_cents(old: Timer) -> Timer:
@@ -495,13 +485,11 @@ def test_timers_that_a_rollback_leaves_behind_are_reported_and_kept(cluster: Clu
     cluster[timed].later()
     deployed(cluster, PROGRAM)
     cluster.pass_time(10)
-    warnings = cluster.leader.node.machines.versions.warnings()
-    assert any(one.startswith("the timers in desk.timers do not run") for one in warnings)
+    assert "its timers do not run" in str(cluster.plan(desk(PROGRAM))["changes"])
     assert "reminded" not in deployed(cluster, PROGRAM)
     deployed(cluster, PROGRAM + REMINDING)
     cluster.pass_time(1)
     assert "reminded" in deployed(cluster, PROGRAM + REMINDING)
-    assert not cluster.leader.node.machines.versions.warnings()
 
 
 def test_the_advice_for_a_renamed_field_of_timers_keeps_them(cluster: Cluster) -> None:
@@ -798,6 +786,6 @@ def test_the_feed_waits_for_generated_defaults_and_makes_none_up() -> None:
 
 @pytest.mark.parametrize(("is_on", "note"), [(True, "a fraction"), (False, "Decimal")])
 def test_an_int_release_reads_whole_decimals_only_if_they_are_stored_as_ints(is_on, note) -> None:
-    evolution = Evolution({}, {}, (), has_whole_decimals=is_on)
+    evolution = Evolution(has_whole_decimals=is_on)
     evolution.compare_field("total", {"int": {}}, {"Decimal": {}})
-    assert evolution.notes == {"total": f"can be {note}"}
+    assert evolution.widened == {"total": f"can be {note}"}

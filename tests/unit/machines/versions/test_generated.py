@@ -96,8 +96,11 @@ class Version:
             "counts": dict[int, int],
             "total": int,
         }
+        notes = [f"old values of {name}[].note" for name in fields]
         earlier = [before.kind] if before else []
-        self.kind = machine(fields, body, version=self.number, earlier=earlier, drops=self.drops)
+        self.kind = machine(
+            fields, body, version=self.number, earlier=earlier, drops=self.drops, accepts=notes
+        )
 
     def run(self, source, m):
         for field, name in self.names.items():

@@ -19,6 +19,7 @@ from pyraft_fast.machines._versions.migration import Migration
 from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text
+from tests.unit.machines.releases import release
 from tests.unit.machines.seats import First, OldSeat, Second
 
 Cents = NewType("Cents", int)
@@ -87,14 +88,14 @@ def test_a_new_type_is_not_stored_like_its_base() -> None:
         return text(old)
 
     def converting(function: Any) -> Any:
-        return machine({"t": dict[str, str]}, {"step": converts("t")(function)}, version=2)
+        return release(old, {"t": dict[str, str]}, {"step": converts("t")(function)})
 
     old = Bench(machine({"t": dict[str, Cents]})).migrate()
     old(lambda m: m.t.update(a=5))
     with pytest.raises(CommandError, match="stored as NewType of int, but declared as int"):
-        Bench(converting(text), before=old).migrate()
+        converting(text).migrate()
     assert Bench(machine({"t": dict[str, int]}), before=old).migrate()(lambda m: m.t["a"]) == 5
-    assert Bench(converting(label), before=old).migrate()(lambda m: m.t["a"]) == "<5>"
+    assert converting(label).migrate()(lambda m: m.t["a"]) == "<5>"
 
 
 def test_a_step_that_would_fail_stays_out_of_the_log() -> None:

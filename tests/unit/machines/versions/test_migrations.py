@@ -20,6 +20,7 @@ from pyraft_fast.testing import Cluster
 from tests.support.manual import blocks
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text
+from tests.unit.machines.releases import release
 from tests.unit.machines.seats import First, Second, Third
 
 
@@ -35,7 +36,9 @@ def record(*fields: Any) -> Any:
         (list[int], [], list[str], "stored as int, but declared as str"),
         (bytes, b"1", bytes | None, r"stored as bytes, but declared as bytes \| None"),
         (int, 1, int | None, ""),
-        (Literal["a", "b"], "a", Literal["a"], "declared as 'a'"),
+        (Literal["a", "b"], "b", Literal["a"], "declared as 'a'"),
+        (Literal["a", "b"], "a", Literal["a"], ""),
+        (Literal["a", "b"], "a", str, ""),
         (record(), {}, record(("b", int, 0)), ""),
         (list[int], [], list[int | None], ""),
     ],
@@ -64,7 +67,7 @@ def test_fields_are_converted_or_dropped_but_never_forgotten() -> None:
         Bench(machine({"label": str}, body, version=2), before=old).migrate()
     with pytest.raises(CommandError, match="lacks version 2"):
         Bench(machine({"label": str}, body, version=3, drops=["t"]), before=old).migrate()
-    run = Bench(machine({"label": str}, body, version=2, drops=["t"]), before=old).migrate()
+    run = release(old, {"label": str}, body, drops=["t"]).migrate()
     left = {one.number: dict(one.data) for one in run.store.databases.others() if one.data}
     assert left.keys() == {"@computed", "@machines", "m"}
     assert left["m"] == {"@version": 2, "label": "<5>"}
@@ -104,7 +107,7 @@ def test_removing_a_field_of_a_record_never_deletes_the_records(is_dict: bool) -
 def test_drops_still_empties_a_dict_of_the_same_or_an_unrelated_type(new: Any) -> None:
     old = Bench(machine({"t": dict[str, OldTicket]})).migrate()
     old(lambda m: m.t.update(a=OldTicket("jam")))
-    run = Bench(machine({"t": dict[str, new]}, version=2, drops=["t"]), before=old).migrate()
+    run = release(old, {"t": dict[str, new]}, drops=["t"]).migrate()
     assert run(lambda m: len(m.t)) == 0
 
 

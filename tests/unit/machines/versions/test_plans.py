@@ -2,7 +2,7 @@
 
 import logging
 from collections import defaultdict
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from enum import Enum
 from typing import Annotated
 from uuid import UUID, uuid4
@@ -65,37 +65,25 @@ def times_100(old: int) -> int:
     return 100 * old
 
 
-def test_old_data_need_their_class_unless_the_release_has_a_converter():
-    old, fields = holding(int, 9), {"t": dict[int, int]}
-    with pytest.raises(CommandError, match=r"neither that class nor a converter.*earlier="):
-        Bench(machine(fields, version=2), before=old).migrate()
-    assert release(old, fields).migrate()(lambda m: m.t[1]) == 9
-
-    new = Bench(machine(fields, {"step": converts("t")(times_100)}, version=2), before=old)
-    assert "whose class this program lacks" in str(new.versions.warnings())
-    assert new.migrate()(lambda m: m.t[1]) == 900
+def visiting(old: Customer) -> Visitor:
+    return Visitor(*astuple(old)[:1])
 
 
 @pytest.mark.parametrize(
     ("body", "drops"),
-    [({}, ["t[].phone"]), ({}, ["notes"]), ({"migrate": lambda m, version: list(m.t)}, [])],
+    [
+        ({}, []),
+        ({}, ["t[].phone"]),
+        ({}, ["notes"]),
+        ({"step": converts("t")(visiting)}, ["t[].phone"]),
+        ({"migrate": lambda m, version: list(m.t)}, []),
+    ],
 )
-def test_steps_that_have_outlived_their_converter_need_the_old_class(any_size, body, drops):
+def test_a_migration_needs_the_class_of_the_stored_version(any_size, body, drops):
     old, fields = holding(Customer, Customer(9)), {"t": dict[int, Visitor]}
-    with pytest.raises(CommandError, match="neither that class nor a converter"):
+    with pytest.raises(CommandError, match=r"lacks that class.*earlier="):
         Bench(machine(fields, body, version=2, drops=drops), before=old).migrate()
     assert release(old, fields, body=body, drops=drops).migrate().lineage.version == 2
-
-
-@pytest.mark.parametrize(("is_recorded", "notes"), [(True, {}), (True, {1: 1}), (False, {1: 1})])
-def test_dropping_a_stored_dict_needs_no_old_class(is_recorded, notes):
-    fields = {"t": dict[int, int]}
-    old = Bench(machine(fields | {"notes": dict[int, int]}))
-    if is_recorded:
-        old.migrate()
-    old(lambda m: (m.t.update({1: 9}), m.notes.update(notes)))
-    new = Bench(machine(fields, version=2, drops=["notes"]), before=old)
-    assert new.migrate()(lambda m: m.t[1]) == 9
 
 
 def test_a_second_attempt_must_say_whether_its_migrate_runs_again():
@@ -193,7 +181,8 @@ def test_migrate_may_reset_or_look_up_an_item_of_a_dropped_dict(kind, source):
 
 def test_a_failed_migration_changes_no_stored_byte(any_size):
     old = holding(Customer, Customer(1, "111"))
-    fields, source = {"t": dict[int, Member], "ids": list[UUID]}, "m.ids = [m.t[k].id for k in m.t]"
+    fields = {"t": dict[int, Member], "ids": Annotated[list[UUID], Stored(name="ids")]}
+    source = "m.ids = [m.t[k].id for k in m.t]"
     new = release(old, fields, f"{source}; 1 / 0", drops=["t[].phone"])
     with pytest.raises(CommandError, match="ZeroDivisionError"):
         new.migrate()

@@ -171,7 +171,7 @@ class Author:
             convert.__name__ = f"fees_for_{next_version}"
             new.fee_unit *= 10
             new.steps["convert_fees"] = converts("fees")(convert)
-            # An edit of a converter that has run may be a correction, and so is only reported.
+            # These converters have no source, so an edit of one that has run cannot be seen.
             if new.version == 1 or "convert_fees" in migration.steps or self.declares():
                 new.version = next_version
         elif "drop fees" in edits and "fees" not in migration.drops:

@@ -56,7 +56,8 @@ def test_a_migration_must_declare_convert_or_drop_them(first: Bench) -> None:
         migrated(first, KEPT)
     with pytest.raises(CommandError, match="is stored as int, but declared as str"):
         migrated(first, {**KEPT, "invoices": dict[str, str]})
-    assert migrated(first, BOTH)(lambda m: m.invoices.copy()) == {"new": 8}
+    kept = migrated(first, BOTH, accepts=["old values of invoices"])
+    assert kept(lambda m: m.invoices.copy()) == {"new": 8}
     assert migrated(first, BOTH, to_cents("invoices"))(lambda m: m.invoices.copy()) == {"new": 800}
     dropped = migrated(first, KEPT, drops=["invoices"])
     assert deployed(dropped, BOTH, version=2)(lambda m: m.invoices.copy()) == {}
@@ -66,10 +67,8 @@ def test_dropping_them_spares_a_new_field_with_their_name(first: Bench) -> None:
     apart = {**KEPT, "invoices": Annotated[dict[str, str], Stored(name="invoices2")]}
     second = deployed(first, apart)
     second(lambda m: m.invoices.update(live="paid"))
-    assert "drops=['invoices']" in second.versions.warnings()[0]
     third = migrated(second, apart, drops=["invoices"])
     assert third(lambda m: m.invoices.copy()) == {"live": "paid"}
-    assert third.versions.warnings() == []
 
 
 def test_drops_refuses_the_attribute_of_a_renamed_field(first: Bench) -> None:
@@ -77,13 +76,6 @@ def test_drops_refuses_the_attribute_of_a_renamed_field(first: Bench) -> None:
     with pytest.raises(CommandError, match="paid is 'bills' there"):
         migrated(first, renamed, drops=["paid", "invoices"])
     assert migrated(first, renamed, drops=["bills", "invoices"])(lambda m: len(m.paid)) == 0
-
-
-def test_a_release_that_drops_them_is_not_advised_to(first: Bench) -> None:
-    assert "give the class version=2" in first.versions.warnings()[0]
-    earlier = [first.lineage.newest.shape.kind]
-    due = machine(KEPT, to_cents("bills"), version=2, earlier=earlier, drops=["invoices"])
-    assert Bench(due, before=first).versions.warnings() == []
 
 
 def test_they_can_be_moved_and_nothing_is_said_to_stay(first: Bench) -> None:
@@ -99,8 +91,10 @@ def test_the_source_of_a_move_needs_no_converter_of_its_own() -> None:
         return old
 
     body = {"convert": converts("b", source="a")(staticmethod(convert))}
-    second = machine({"a": dict[str, kind], "b": dict[str, kind]}, body, version=2)
-    assert Bench(second).versions.warnings() == []
+    first = Bench(machine({"a": dict[str, kind]})).migrate()
+    first(lambda m: m.a.update(x=kind(1)))
+    second = migrated(first, {"a": dict[str, kind], "b": dict[str, kind]}, body)
+    assert second(lambda m: m.b["x"].cents) == 1
 
 
 def test_their_timers_neither_pass_a_migration_nor_get_other_parameters() -> None:
@@ -115,9 +109,9 @@ def test_their_timers_neither_pass_a_migration_nor_get_other_parameters() -> Non
     with pytest.raises(CommandError, match="timers is stored, but no longer declared"):
         migrated(first, KEPT, body)
     with pytest.raises(CommandError, match="wait for 'charge' of version 1"):
-        migrated(first, timed, body)
+        migrated(first, timed, body, accepts=["old values of timers"])
     with pytest.raises(CommandError, match="has euros stored as argument 1"):
-        deployed(first, timed, {"charge": write(swapped)})
+        deployed(first, timed, {"charge": write(swapped)}, accepts=["old values of timers"])
     assert deployed(first, timed, body)(lambda m: len(m.timers)) == 1
 
 
@@ -127,7 +121,12 @@ def test_their_enum_cannot_come_back_with_other_numbers() -> None:
         with pytest.raises(CommandError, match="may hold CANCELLED as 2"):
             deploy(first, {**KEPT, "t": dict[str, NEW]})
     longer = Enum("Longer", "BOOKED CANCELLED PAID")
-    assert deployed(first, {**KEPT, "t": dict[str, longer]})(lambda m: m.t["a"]).name == "CANCELLED"
+    assert (
+        deployed(first, {**KEPT, "t": dict[str, longer]}, accepts=["old values of t"])(
+            lambda m: m.t["a"]
+        ).name
+        == "CANCELLED"
+    )
 
 
 def test_neither_can_that_of_a_field_of_a_record_until_it_is_dropped() -> None:

@@ -10,7 +10,7 @@ from uuid import UUID
 import pytest
 from pydantic import Secret, SecretStr
 
-from pyraft_fast import Index, Machine, Stored, Timers, converts, read, write
+from pyraft_fast import Machine, Stored, Timers, converts, read, write
 from pyraft_fast._store.agreement import LEVEL, MACHINES
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError, TryAgain
@@ -84,7 +84,7 @@ def cluster():
 
 def test_the_plan_shows_real_values_and_changes_nothing(cluster):
     found = cluster.plan(Cents)
-    assert found["refused"] == found["warnings"] == []
+    assert found["refused"] == []
     assert [" ".join(line.split()) for line in found["changes"]] == [
         "seats: version 1 -> 2",
         "refunds converted 1 item, such as 9.5 -> 950",
@@ -175,18 +175,16 @@ def test_a_class_that_was_recorded_before_is_compared_like_any_other():
         following(bench, {"t": dict[str, first]}).migrate()
 
 
-@pytest.mark.parametrize("does_copy", [False, True])
-def test_the_check_looks_whether_migrate_has_filled_a_new_field(does_copy):
-    def migrate(self, version: int) -> None:
-        self.t["a"].cents += 1
-        self.floors.update({"a": 3} if does_copy else {})
+def test_a_new_field_that_migrate_fills_must_still_say_that_it_is_no_renamed_one():
+    def plan_with(floors):
+        old, body = account(("level", str, "")), {"migrate": lambda m, _: m.floors.update(a=3)}
+        fields = {"t": dict[str, account()], "floors": floors}
+        return checked(release(holding(old, old(1, "3")), fields, body))
 
-    old = account(("level", str, ""))
-    fields = {"t": dict[str, account()], "floors": dict[str, int]}
-    found = checked(release(holding(old, old(1, "3")), fields, {"migrate": migrate}))
-    assert bool(found["refused"]) != does_copy
-    fate = found["plan"][-1]["verdicts"]["floors"]["fate"]
-    assert fate == ("set by migrate" if does_copy else "new")
+    assert 'Stored(name="floors")' in plan_with(dict[str, int])["refused"][0]
+    found = plan_with(Annotated[dict[str, int], Stored(name="floors")])
+    assert not found["refused"]
+    assert found["plan"][-1]["verdicts"]["floors"]["fate"] == "set by migrate"
 
 
 def test_a_renamed_machine_gets_the_line_that_keeps_its_data():
@@ -213,16 +211,17 @@ def test_a_renamed_machine_gets_the_line_that_keeps_its_data():
     ]
 
 
-def test_a_new_field_that_has_values_is_shown_and_its_advice_deletes_them():
+def test_a_new_field_that_has_values_is_refused_and_its_advice_deletes_them():
     before = holding(account(), {"cents": 1})
     before.store.databases.enter("m.t").data["a"] = encode({"cents": 1, "is_admin": True})
     fields = {"t": dict[str, account(("is_admin", bool, False))]}
     found = checked(following(before, fields))
     assert "1 item with a value already, such as true" in found["changes"][1]
-    assert "drops=['t[].is_admin']" in found["warnings"][0]
+    assert "drops=['t[].is_admin']" in found["refused"][0]
+    assert not checked(following(before, fields, accepts=["old values of t[].is_admin"]))["refused"]
 
     cleaned = following(before, {"t": dict[str, account()]}, drops=["t[].is_admin"]).migrate()
-    assert checked(following(cleaned, fields))["warnings"] == []
+    assert checked(following(cleaned, fields))["refused"] == []
     assert following(cleaned, fields).migrate()(lambda m: m.t["a"].is_admin) is False
 
 
@@ -253,7 +252,9 @@ def test_the_plan_shows_no_secret_of_any_type(value):
 
 
 def test_the_error_of_a_migration_quotes_no_secret():
-    class Converting(Base, name="m", version=2):
+    first = machine({"t": dict[str, SecretStr]})
+
+    class Converting(Base, name="m", version=2, earlier=[first]):
         t: dict[str, int]
 
         @converts("t")
@@ -261,14 +262,14 @@ def test_the_error_of_a_migration_quotes_no_secret():
         def as_number(old: SecretStr) -> int:
             return int(old.get_secret_value())
 
-    class Migrating(Base, name="m", version=2):
+    class Migrating(Base, name="m", version=2, earlier=[first]):
         t: dict[str, SecretStr]
 
         def migrate(self, version: int) -> None:
             int(self.t["a"].get_secret_value())
 
     for kind in Converting, Migrating:
-        before = Bench(machine({"t": dict[str, SecretStr]})).migrate()
+        before = Bench(first).migrate()
         before(lambda m: m.t.update(a=SecretStr("hunter2")))
         shown = json.dumps(checked(Bench(kind, before=before)))
         assert "ValueError at test_verdicts.py:" in shown and "hunter2" not in shown
@@ -332,8 +333,8 @@ def test_a_step_back_is_asked_about_a_migration_whose_code_was_deleted():
 
 
 def test_a_new_field_cannot_take_the_position_of_one_that_was_rolled_back():
-    def with_point(before, *names):
-        return following(before, {"t": dict[str, namedtuple_of(*names)]})
+    def with_point(before, *names, **options):
+        return following(before, {"t": dict[str, namedtuple_of(*names)]}, **options)
 
     def namedtuple_of(*names):
         point = NamedTuple("Point", [(name, int) for name in names])
@@ -346,7 +347,9 @@ def test_a_new_field_cannot_take_the_position_of_one_that_was_rolled_back():
     first = with_point(second, "x").migrate()
     with pytest.raises(CommandError, match=r"would read the data of the removed t\[\]\[1\].z"):
         with_point(first, "x", "w").migrate()
-    assert with_point(first, "x", "z", "w").migrate()(lambda m: m.t["a"]) == (1, 3, 0)
+    assert with_point(first, "x", "z", "w", accepts=["old values of t[][1].z"]).migrate()(
+        lambda m: m.t["a"]
+    ) == (1, 3, 0)
 
 
 def test_a_rollback_is_refused_for_simple_values_that_it_cannot_read():
@@ -395,22 +398,3 @@ def test_a_timers_argument_cannot_become_ambiguous_while_it_waits(value):
         Bench(shop(wide), before=waiting(narrow)).migrate()
     Bench(shop(narrow | None), before=waiting(narrow)).migrate()
     Bench(shop(wide), before=Bench(shop(narrow)).migrate()).migrate()
-
-
-def test_a_new_unique_index_warns_of_the_items_that_repeat_another():
-    class Names(Machine, name="names"):
-        names: dict[int, str | None]
-
-        @write
-        def put(self, names: dict[int, str | None]) -> None:
-            self.names.update(names)
-
-    class UniqueNames(Names, name="names"):
-        by_name: Index[str | None] = Index("names", unique=True)
-
-    before = Bench(Names)
-    names = {1: "b", 2: "b", 10: "a", 9: "a", 11: "a", 3: None, 4: None, 5: "c"}
-    before(lambda m: m.put(names))
-    assert checked(Bench(UniqueNames, before=before))["warnings"] == [
-        "names.by_name is unique, but 3 items repeat another, such as 9 and 10; they stay"
-    ]
