@@ -3,7 +3,7 @@
 import ast
 from collections.abc import Collection
 
-from pyraft_fast._commands.sources.calls import Reached
+from pyraft_fast._commands.sources.calls import CONSTRUCTORS, Reached
 from pyraft_fast._commands.sources.flow import Flow, root_of
 from pyraft_fast._commands.sources.modules import Place, SourceModule
 from pyraft_fast._commands.sources.names import Names
@@ -36,7 +36,20 @@ class MachineFlow(Flow):
     ) -> list[Place] | None:
         if any(self._is_state(module, target) for target in targets):
             return None
-        return super()._after_assignment(module, targets)
+        uses = super()._after_assignment(module, targets)
+        if uses is None:
+            return None
+        return [*uses, *(call for one in targets for call in self._records_with(module, one))]
+
+    def _records_with(self, module: SourceModule, target: ast.expr) -> list[Place]:
+        """The calls whose record gets a value, if this is `self.id` in its `__post_init__`."""
+        method = next(module.scopes(target))
+        match target:
+            case ast.Attribute(ast.Name("self"), name):
+                is_field = (module.parents.get(method), name) in module.bindings
+                if is_field and getattr(method, "name", "") in CONSTRUCTORS:
+                    return self._reached.calls.get(method, [])
+        return []
 
     def _reads_of(self, module: SourceModule, target: ast.AST) -> list[Place] | None:
         root = root_of(target)

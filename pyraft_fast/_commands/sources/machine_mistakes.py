@@ -148,7 +148,7 @@ class _Search:
         yield from self._mistakes_of_factories(self._reached.default_factories(module, call))
         if is_spread(call) or getattr(call.func, "id", "") == "cls":
             named = ast.Call(call.func, [] if is_spread(call) else call.args, call.keywords)
-            for kind in self._reached.classes_of(module, call):
+            for kind in self._reached.classes_of(module, call.func):
                 lineage = [*self._reached.lineage(kind)]
                 yield from self._mistakes_of_factories(factories_left_to(lineage, named))
 
@@ -158,11 +158,20 @@ class _Search:
         if isinstance(call.func, ast.Attribute) and name.startswith("model_"):
             given = [call.func.value]
         for argument in () if name in INSPECTING else given:
-            objects: list[Any] = self._objects.objects(module, argument)
-            for kind in objects:
-                if issubclass(type(kind), type):
-                    for inner in self._code.inner_classes.get(kind, [kind]):
+            for kind in self._classes(module, argument):
+                for inner in self._code.inner_classes.get(kind, [kind]):
+                    yield from self.mistakes_of_class(inner)
+
+        # pydantic also builds the inner records of `Cart(lines=[{"sku": sku}])`.
+        if is_spread(call) or any(isinstance(part, ast.Dict) for part in ast.walk(call)):
+            for kind in self._classes(module, call.func):
+                for inner in self._code.inner_classes.get(kind, ()):
+                    if inner is not kind and hasattr(kind, "model_validate"):
                         yield from self.mistakes_of_class(inner)
+
+    def _classes(self, module: SourceModule, node: ast.AST) -> list[type]:
+        objects: list[Any] = self._objects.objects(module, node)
+        return [one for one in objects if issubclass(type(one), type)]
 
     def mistakes_of_class(self, kind: type) -> Iterator[tuple[Mistake, Place]]:
         """The mistakes in all the factories of a record's class."""

@@ -344,6 +344,49 @@ def test_a_factory_counts_if_the_source_does_not_show_its_field(load, body, argu
     assert refusal_of_machines([shop]).startswith(f"Shop {COUNTER}")
 
 
+INDIRECT = """
+@dataclass
+class Ticket:
+    id: int = field(default_factory=next_id)
+    @classmethod
+    def new(cls):
+        return cls()
+
+@dataclass
+class Receipt:
+    id: int = 0
+    def __post_init__(self):
+        self.id = next_id()
+
+class Line(pydantic.BaseModel):
+    id: int = pydantic.Field(default_factory=next_id)
+
+class Cart(pydantic.BaseModel):
+    lines: list[Line]
+
+class Carts(Machine):
+    carts: dict[str, Cart]
+    @write
+    def add(self, name: str) -> None:
+        self.carts[name] = {}
+"""
+
+
+@pytest.mark.parametrize(
+    ("value", "is_refused"),
+    [
+        ("Ticket.new()", True),
+        ("Receipt()", True),
+        ("Cart(lines=[{}])", True),
+        ("Cart.model_validate_json(name)", True),
+        ("Cart(lines=[Line(id=1)])", False),
+    ],
+)
+def test_a_counter_is_found_in_a_record_that_is_built_indirectly(load, value, is_refused):
+    load("pass", record=INDIRECT.format(value))
+    assert (COUNTER in refusal_of_machines([sys.modules["shop_machines"].Carts])) == is_refused
+
+
 @pytest.mark.parametrize(
     "factory", ["uuid.uuid4", "time.time_ns", "TOKENS.__next__", "SERVERS.__next__", "Cache"]
 )
