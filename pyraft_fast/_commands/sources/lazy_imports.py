@@ -26,7 +26,7 @@ def load_lazy_imports(code: Sequence[Callable[..., object]]) -> None:
     """Load what these functions and classes import lazily. The first one tells the program."""
     if not names_for(code[0]).full.has_lazy_imports:
         return
-    # This loads some lazy attributes of modules too. Release 0.11 has seen those, so they must
+    # This loads some lazy attributes of modules too. Logged fingerprints cover those, so they must
     # stay out of LOADED_EARLY.
     fingerprint(code[0])
 

@@ -1,8 +1,8 @@
 """A machine's dict that is declared through an alias, which release 0.11 stores as one value.
 
 With `type Orders = dict[str, Order]`, the field `orders: Orders` is a table. But it remains one
-value while nodes of 0.11 may be in the cluster, and until the leader has moved its items into the
-table (`_versions.renewal`).
+value below level 12, and until the leader has moved its items into the table
+(`_versions.renewal`).
 """
 
 from typing import Any
