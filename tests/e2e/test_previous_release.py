@@ -21,7 +21,7 @@ from tests.e2e.commands import ask, refusal
 from tests.e2e.groups.nodes import free_ports
 from tests.e2e.released import CURRENT, Release, released
 from tests.e2e.writer import Writer
-from tests.stored.folders import GROUP, connected, kill, start
+from tests.stored.folders import GROUP, connected, kill
 from tests.unit.machines.journal import Journal
 
 pytestmark = pytest.mark.timeout(600)  # a release may have to be built first
@@ -214,7 +214,11 @@ def test_the_check_asks_for_an_upgrade_of_each_group_that_is_behind(tmp_path: Pa
     try:
         for node.python, node.env in (released(LEVEL_MIN - 1), released(LEVEL_MIN)):
             kill(node)
-            start([node], [node], *flags)
+            node.start(*flags)
+            with connected(node) as connection:
+                for group in "01":
+                    connection.ask(GROUP, group)
+                    eventually(lambda: "raft_level:11" in connection.ask("INFO", "raft"))
         assert behind() == ["n1", "group-1"]
         with connected(node) as connection:
             for group, left in enumerate([["group-1"], []]):
