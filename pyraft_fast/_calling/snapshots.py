@@ -35,6 +35,10 @@ from pyraft_fast.errors import CommandError, ConfigError, StorageError
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._values.conversions.state import noting
+from pyraft_fast.machines._versions.catalog import stores_of
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.steps import Step
 
 logger = get_logger(__name__)
 
@@ -148,22 +152,45 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
 def read_copy[M: Machine](
     path: str, machine: type[M], others: Iterable[type[Machine]]
 ) -> AbstractContextManager[M]:
-    """Load a backup, and migrate it to these classes. Returns a context manager for `machine`."""
-    kinds: list[type[Machine]] = [machine, *others]
-    names = {kind.machine_name for kind in kinds}
+    """Load a backup, and migrate it to these classes. Returns a context manager for `machine`.
 
+    Raises ConfigError if the copy would have made-up values, for which the cluster stores others.
+    """
+    kinds: list[type[Machine]] = [machine, *others]
+    machines, checksum = _migrated(path, kinds)
+    if checksum is not None:
+        # Converters may make up ids or times, which only a second run shows.
+        del machines
+        machines, again = _migrated(path, kinds)
+        if again != checksum:
+            raise ConfigError(
+                "the migration to these classes gives other values each time, so the copy would "
+                "not have the cluster's: use the classes that wrote the backup, or a later backup"
+            )
+    for kind in kinds:
+        _seal(machines.find(kind))
+    return _reading(machines.find(machine))
+
+
+def _migrated(path: str, kinds: list[type[Machine]]) -> tuple[Machines, int | None]:
+    """Load and migrate a backup. If any version has changed, also return the data's checksum."""
+    names = [kind.machine_name for kind in kinds]
     # A store's name is that of its machine, perhaps `@` and a version, and perhaps `.` and a field.
     store = read_stores(path, lambda title: title.partition(".")[0].partition("@")[0] in names)
 
     machines = machines_over(store, kinds)
-    if not machines.versions.stored_version(machine.machine_name):
+    versions = [*map(machines.versions.stored_version, names)]
+    if not versions[0]:
         known = ", ".join(sorted(store.databases.enter(MACHINES).data)) or "none"
-        raise ConfigError(f"the data have no machine {machine.machine_name!r}; they have {known}")
+        raise ConfigError(f"the data have no machine {names[0]!r}; they have {known}")
 
     _migrate(machines, store)
-    for kind in kinds:
-        _seal(machines.find(kind))
-    return _reading(machines.find(machine))
+    pairs = zip(names, versions, strict=True)
+    changed = [name for name, old in pairs if 0 < old != machines.versions.stored_version(name)]
+    if not changed:
+        return machines, None
+    stores = [part for name in changed for part in stores_of(store.databases, name)]
+    return machines, sum(hash(repr(item)) for part in stores for item in part.dump_items())
 
 
 def machines_over(store: Store, kinds: Iterable[type[Machine]]) -> Machines:
@@ -182,20 +209,26 @@ def _migrate(machines: Machines, store: Store) -> None:
     raise_old_level(store)
     for lineage in versions.in_order():
         for words in versions.local_entries(lineage):
+            step = Step.parse(words)
+            if step.action == "fill":
+                _refuse_generated(lineage, *step.arguments)
             versions.apply(None, words)  # a handler, which does not use its `node` argument
             raise_old_level(store)  # it may have waited for this step
 
-            # From position 3 on, an entry holds a step and its arguments. `filled FIELD FLAG` says
-            # that the missing defaults in FIELD have been stored. FLAG is set if they may differ
-            # from one run to the next, as generated ids do.
-            has_made_up_defaults = words[3] == "filled" and words[5]
-            if has_made_up_defaults:
-                logger.warning(
-                    "the data lack a new field of %s.%s, so this copy has made up its defaults; "
-                    "the cluster will store others",
-                    lineage.name,
-                    words[4],
-                )
+
+def _refuse_generated(lineage: Lineage, store_name: str, items: list[Any]) -> None:
+    """Raise ConfigError if completing these items has run one of the program's factories."""
+    views = lineage.releases[lineage.active].views
+    view = next(view for view in views if view.store_name == store_name)
+    notes = noting()
+    for name in items[::3]:
+        view.form_of(name).fetch(view.with_first_defaults(name, view.data[name]), notes)
+        if notes.lacks_generated:
+            raise ConfigError(
+                f"{store_name}[{name!r:.100}] lacks a field whose default comes from a factory, so "
+                "the copy would make it up: leave that field out of the class, or use a backup "
+                "from after the cluster has stored it"
+            )
 
 
 def _seal(machine: Machine) -> None:

@@ -215,3 +215,6 @@ HANDLER_OUTCOMES: Final = 13
 # A handler cannot store a string that is too long for a command. It can store a time in any zone
 # that has an offset.
 STORED_LIKE_WORDS: Final = 13
+# A write that a handler calls fails if it would lose a computed attribute, a field of its argument
+# or a part of its answer. It may assign an item with a deadline back to its key.
+WHOLE_VALUES: Final = 13

@@ -14,7 +14,6 @@ A read goes from its handler to the switch. A caller's write uses only the handl
 The handler of a write is itself called only by code that takes it from the handler table.
 """
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -28,6 +27,7 @@ from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.version_switch import VersionSwitch
 from pyraft_fast.machines._preparation import Preparation, refuse_newer_parameters
 from pyraft_fast.machines._runners import make_runner
+from pyraft_fast.machines._values.arguments import OtherClasses
 from pyraft_fast.machines._versions.call_types import write_checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -46,11 +46,12 @@ class MachineCommand:
         name: str,
         lineage: Lineage,
         executor: MachineExecutor,
-        note_unknown: Callable[..., None],
+        others: OtherClasses,
     ) -> None:
         self._name = name
         self._lineage = lineage
         self._executor = executor
+        self._others = others
         self._transaction = lineage.transaction
         self._changing_index = -1  # the applied index at which a dry run has last found changes
         self._methods = {
@@ -63,7 +64,7 @@ class MachineCommand:
         # command is registered as one, even while a version in which it is a read is in charge.
         self._is_write = any(method.is_write for method in self._methods.values())
         self.runners = {
-            version: make_runner(lineage, lineage.releases[version], method, executor, note_unknown)
+            version: make_runner(lineage, lineage.releases[version], method, executor, others)
             for version, method in self._methods.items()
         }
         self._arguments_min = {version: method.least for version, method in self._methods.items()}
@@ -158,7 +159,9 @@ class MachineCommand:
             is_internal=any(other.is_internal for other in methods),
         )
         if method.is_write:
-            preparation = Preparation(self._lineage, self._executor, self._methods, version)
+            preparation = Preparation(
+                self._lineage, self._executor, self._methods, version, self._others
+            )
             mark(handler, prepare=preparation.hook(), grows=method.grows)
             if method.waits or method.is_idle:
                 mark(handler, noop=self._dry_run)

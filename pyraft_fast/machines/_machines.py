@@ -30,6 +30,7 @@ from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import Words, option
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
+from pyraft_fast.machines._argument_fields import ArgumentFields
 from pyraft_fast.machines._classes.machine import Machine, check_class
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.other_machines import EarlierMachine, OtherMachine
@@ -44,8 +45,6 @@ from pyraft_fast.machines._repair_preview import preview_repair
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state_report import report_state
-from pyraft_fast.machines._values.unknown_fields import with_declared_only
-from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.admission import admit_other, other_mismatch
 from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.class_chain import classes_of
@@ -86,10 +85,13 @@ class Machines:
     ) -> None:
         self._node = node
         self._is_drill = is_drill
+        self._argument_fields = ArgumentFields(
+            lambda: self._transaction, lambda: self.versions.releases
+        )
         # While the cluster, or a log that is replayed, is at an earlier level, this object swaps in
         # the codecs and checks of that level. So we tell it of each command, and the transaction
         # calls its `enter` whenever the level has changed.
-        self._earlier_levels = EarlierLevels(self.find, self._note_unknown)
+        self._earlier_levels = EarlierLevels(self.find, self._argument_fields)
         self._transaction = MachineTransaction(
             node.store, rules_of, self._earlier_levels.enter, in_direct_read, cluster
         )
@@ -184,7 +186,7 @@ class Machines:
         releases = lineage.releases.values()
         tables = [*lineage.newest.declared_tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
-            command = MachineCommand(name, lineage, self._executor, self._note_unknown)
+            command = MachineCommand(name, lineage, self._executor, self._argument_fields)
             command.register()
             self._node.worker.handler[name] = command.spec()
             self._earlier_levels.add(lineage, name, command.runners)
@@ -197,14 +199,6 @@ class Machines:
             if len(tables) == 1:
                 for spelling in command.usual_spellings():
                     self._node.store.databases.first_keys[spelling] = tables[0].data
-
-    def _note_unknown(self, form: ValueType, data: Any, value: Any) -> None:
-        """Have the write keep those unknown fields of an argument that another class declares."""
-        # Nodes know of different classes, so only a write that one node computes may ask.
-        if self._transaction.captured is not None:
-            data = with_declared_only(form, data, value, self.versions.releases.is_declared)
-        if data is not None:
-            self._transaction.note_unknown(form, data, value)
 
     def _random(self) -> Random:
         """The generator for the running command. A write that the leader executes has its own."""

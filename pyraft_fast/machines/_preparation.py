@@ -18,7 +18,7 @@ from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._store.words import Words
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._values.arguments import CallIntake
+from pyraft_fast.machines._values.arguments import CallIntake, OtherClasses
 from pyraft_fast.machines._versions.admission import check_pin
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -27,7 +27,12 @@ class Preparation:
     """Prepares the calls for one version of a write. `methods` has all its versions."""
 
     def __init__(
-        self, lineage: Lineage, executor: MachineExecutor, methods: dict[int, Method], version: int
+        self,
+        lineage: Lineage,
+        executor: MachineExecutor,
+        methods: dict[int, Method],
+        version: int,
+        others: OtherClasses,
     ) -> None:
         self._lineage = lineage
         self._executor = executor
@@ -38,7 +43,7 @@ class Preparation:
         method = self._method = methods[version]
         intakes = [parameter.intake for parameter in method.parameters]
         # `method.more` is the parameter `*args`, if the write has one.
-        self._intake = CallIntake(intakes, method.more.intake if method.more else None)
+        self._intake = CallIntake(intakes, method.more.intake if method.more else None, others)
         # The executor's guard supervises reads, and takes any object with these two attributes.
         self._as_read = SimpleNamespace(name=method.name, read=self._prepare)
 

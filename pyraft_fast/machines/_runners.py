@@ -16,7 +16,7 @@ from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.runner import CommandRunner
-from pyraft_fast.machines._values.arguments import NoteUnknown
+from pyraft_fast.machines._values.arguments import OtherClasses
 from pyraft_fast.machines._versions.admission import admit
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
@@ -28,13 +28,13 @@ def make_runner(
     release: Release,
     method: Method,
     executor: MachineExecutor,
-    note_unknown: NoteUnknown,
+    others: OtherClasses,
 ) -> CommandRunner:
     """Return the object that runs `method`, which belongs to the class of `release`."""
     transaction = lineage.transaction
     unparsed_classes = [_unparsed_class(method, parameter) for parameter in method.parameters]
-    parsers = [parser_of(method, parameter, note_unknown) for parameter in method.parameters]
-    variadic_parser = None if method.more is None else parser_of(method, method.more, note_unknown)
+    parsers = [parser_of(method, parameter, others) for parameter in method.parameters]
+    variadic_parser = None if method.more is None else parser_of(method, method.more, others)
 
     def block_caller(words: Words, nothing: NothingYet) -> Wait:
         return waiting(lineage, runner, executor, words, nothing, method.is_write)
@@ -72,16 +72,14 @@ def _unparsed_class(method: Method, parameter: Parameter) -> Any:
     return parameter.form.kind if parameter.form.is_simple and not needs_validation else None
 
 
-def parser_of(
-    method: Method, parameter: Parameter, note_unknown: NoteUnknown
-) -> Callable[..., Any]:
-    """Return `read`, which only decodes a word, or the intake's `accept`, which validates too."""
-    if not method.is_write:
-        return parameter.reader.read if parameter.intake is None else parameter.intake.accept
-    if not parameter.form.has_records:
-        return parameter.reader.read
-    # A newer caller's record may have fields that our class lacks. They must be stored too.
-    return parameter.reader.keeping_unknown(note_unknown)
+def parser_of(method: Method, parameter: Parameter, others: OtherClasses) -> Callable[..., Any]:
+    """Return the function that decodes a parameter's words. A read's validates them too."""
+    reader, intake = parameter.reader, parameter.intake
+    if method.is_write:
+        return reader.for_write(others) if parameter.form.has_records else reader.read
+    if parameter.form.has_records:
+        return reader.for_read(others, has_limits=intake is not None)
+    return reader.read if intake is None else intake.accept
 
 
 def _missing_default_check(method: Method) -> MissingDefaultCheck | None:

@@ -55,7 +55,6 @@ from pyraft_fast.errors import (
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._callbacks import CallbackQueue, ReplacedCallbacks
@@ -109,9 +108,6 @@ class Cluster:
         # that a script without a main guard does not run its test again. Otherwise it does nothing.
         stop_script()
 
-        # A real node checks only a sample of its answers, by decoding them again and comparing. In
-        # tests we check them all.
-        ReadBack.checks_all = True
         if nodes < 1:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")
 

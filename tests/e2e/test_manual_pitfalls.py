@@ -3,7 +3,6 @@
 import asyncio
 import textwrap
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -30,20 +29,10 @@ class Order(BaseModel):
     state: str = "new"
 
 
-@dataclass
-class Bill:
-    prices: list[int]
-    discount: int = 0
-
-    def __post_init__(self) -> None:
-        self.total = sum(self.prices) - self.discount
-
-
 class Orders(Machine):
     orders: dict[str, Order]
     carts: dict[str, list[str]]
     failures: dict[str, int]
-    bills: dict[str, Bill]
 
     @write
     def run(self, code: str, optimize: int = 0) -> Any:
@@ -128,13 +117,6 @@ def test_an_exception_undoes_the_count_of_failures() -> None:
         with pytest.raises(WrongPassword):
             cluster[Orders].run(wrong)
         assert cluster[Orders].run("return self.failures[name]") == 1
-
-
-def test_a_computed_attribute_of_a_new_record_is_computed_again() -> None:
-    with Cluster(Orders) as cluster:
-        for code, total in zip(halves("discount"), (30, 25), strict=True):
-            cluster[Orders].run(code)
-            assert cluster[Orders].run("return self.bills[id].total") == total
 
 
 def test_an_optimized_python_skips_only_the_assertion() -> None:

@@ -18,7 +18,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from pydantic import BaseModel, SecretStr
 
-from pyraft_fast import Index, Machine, Node, Stored, Timers, open_snapshot, read, write
+from pyraft_fast import Index, Machine, Node, Stored, Timers, converts, open_snapshot, read, write
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, ConfigError, NoPerm, StorageError
 from tests.e2e.cluster import connect, eventually, free_port
@@ -150,11 +150,32 @@ def test_another_release_reads_a_snapshot(client):
         client.snapshot(Absent)
 
 
-def test_a_snapshot_says_when_it_makes_up_defaults(client, caplog):
+def test_a_snapshot_makes_up_no_defaults(client):
     ticket = make_dataclass("T", [("tenant", str), ("id", UUID, field(default_factory=uuid4))])
     body = {"__annotations__": {"tickets": dict[int, ticket]}, "size": vars(NextDesk)["size"]}
-    with client.snapshot(type("Desk", (Machine,), body)):
-        assert "desk.tickets, so this copy has made up its defaults" in caplog.text
+    with pytest.raises(ConfigError, match=r"desk\.tickets.*the copy would make it up"):
+        client.snapshot(type("Desk", (Machine,), body))
+
+
+@pytest.mark.parametrize("is_random", [False, True])
+def test_a_snapshot_is_migrated_only_if_that_makes_up_nothing(client, is_random):
+    others = ["planned", "users", "visits", "timers"]
+
+    class Converted(Machine, name="desk", version=2, earlier=[Desk], drops=others):
+        tickets: dict[int, UUID]
+        size = vars(NextDesk)["size"]
+
+        @converts("tickets")
+        @staticmethod
+        def to_id(old: Ticket) -> UUID:
+            return uuid4() if is_random else UUID(int=len(old.tenant))
+
+    if is_random:
+        with pytest.raises(ConfigError, match="other values each time"):
+            client.snapshot(Converted)
+    else:
+        with client.snapshot(Converted) as desk:
+            assert desk.tickets[1] == UUID(int=1)
 
 
 def test_a_snapshot_in_a_coroutine(node):

@@ -15,7 +15,6 @@ from typing_extensions import is_typeddict
 
 from pyraft_fast import Machine, read, write
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._values import notices
 from pyraft_fast.testing import Cluster
 from tests.libraries.samples import sample
 from tests.libraries.servers import INSTALLED
@@ -105,9 +104,7 @@ def changes_in(cls: Any) -> list[tuple[str, str]]:
 @pytest.mark.timeout(900)
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("package", PACKAGES)
-def test_a_public_class_is_exact_or_its_user_is_told(package: str, caplog) -> None:
-    """A class must either return its samples unchanged, be refused, or cause a warning. A warning
-    about a class that changes nothing fails the test too."""
+def test_a_public_class_is_exact_or_refused(package: str, caplog) -> None:
     exact_min, tried_max = PACKAGES[package]
     classes = classes_in(package)
     random.Random(1).shuffle(classes)
@@ -116,20 +113,16 @@ def test_a_public_class_is_exact_or_its_user_is_told(package: str, caplog) -> No
         if outcomes.total() == tried_max or not samples_of(cls):
             continue
         caplog.clear()
-        notices._FIELDS.clear()  # a field is reported only once, and classes share their parts
         try:
             changes = changes_in(cls)
         except (ConfigError, CommandError, TypeError) as error:
             outcome, detail = "refused", str(error)
         else:
             detail = str(caplog.messages or changes[:1])
-            if changes:
-                outcome = "warned" if caplog.messages else "silent"
-            else:
-                outcome = "false alarm" if caplog.messages else "exact"
+            outcome = "changed or warned" if changes or caplog.messages else "exact"
         outcomes[outcome] += 1
         if outcome != "exact":
             print(f"{outcome}: {cls.__name__}: {detail:.2000}")
     print(package, dict(outcomes))
-    assert not outcomes["silent"] and not outcomes["false alarm"]
+    assert not outcomes["changed or warned"]
     assert outcomes["exact"] >= exact_min

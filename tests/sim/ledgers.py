@@ -9,7 +9,7 @@ that is new, one that is renamed, and one that is widened.
 import asyncio
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, ClassVar, Final
 from uuid import uuid4
 
 from msgspec.msgpack import decode
@@ -36,6 +36,8 @@ class Booking:
 
 @dataclass
 class Guest:
+    __pydantic_config__: ClassVar = {"extra": "ignore"}
+
     name: str
 
 

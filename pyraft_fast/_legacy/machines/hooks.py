@@ -4,13 +4,13 @@ import dataclasses
 import operator
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable
+from contextlib import suppress
 from copy import deepcopy
 from functools import lru_cache
 from typing import Any, Final
 
 from pyraft_fast._native._records import new_object
 from pyraft_fast.machines._values.model_codecs import Model
-from pyraft_fast.machines._values.notices import warn_underived
 from pyraft_fast.machines._values.pydantic_internals import PRIVATE
 from pyraft_fast.machines._values.validation import IMMUTABLE
 
@@ -26,10 +26,8 @@ class CopyingModel(Model):
         memo: Memo = {}
         copied_fields(vars(model), memo)
         derived = deepcopy(model, dict(memo))
-        try:
+        with suppress(Exception):
             derived.model_post_init(None)
-        except Exception as error:
-            warn_underived(self.cls, error)
         private = point_back(getattr(derived, PRIVATE), memo, self.cls.__module__)
         object.__setattr__(model, PRIVATE, private)
 
@@ -38,10 +36,8 @@ def rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, An
     """An instance with exactly these fields, and the other attributes that its hook sets."""
     memo: Memo = {}
     record = new_object(cls, copied_fields(fields, memo))
-    try:
+    with suppress(Exception):  # it checks new values, not stored ones
         hook(record)
-    except Exception as error:  # it checks new values, not stored ones
-        warn_underived(cls, error)
     for name, value in fields.items():
         object.__setattr__(record, name, value)
     if memo:

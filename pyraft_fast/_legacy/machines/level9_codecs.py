@@ -94,5 +94,4 @@ def rebuilt(form: ValueType, builder: type[TreeBuilder]) -> ValueType:
     traits.has_changing_hashables = traits.has_unsortable_sets = traits.differs_at_level_9 = False
     traits.dropped = form.traits.dropped
     old.is_fixed = old.is_frozen and not traits.allows_setattr
-    old.readback = form.readback
     return old

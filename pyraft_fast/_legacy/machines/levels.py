@@ -37,7 +37,7 @@ from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.keys import has_several_spellings
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.arguments import WordReader
+from pyraft_fast.machines._values.arguments import OtherClasses, WordReader
 from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.value_type import ValueType
@@ -86,11 +86,9 @@ class EarlierLevels:
     finish_conversion = staticmethod(steps.finish_conversion)
     last_conversion_step = staticmethod(steps.last_conversion_step)
 
-    def __init__(
-        self, find: Callable[[type[Machine]], Machine], note_unknown: Callable[..., None]
-    ) -> None:
+    def __init__(self, find: Callable[[type[Machine]], Machine], others: OtherClasses) -> None:
         self._find = find
-        self._note_unknown = note_unknown
+        self._others = others
         self._lineages: dict[str, Lineage] = {}
         self._commands: list[tuple[Lineage, Release, Method, CommandRunner]] = []
         self._restoring = contextlib.ExitStack()
@@ -164,7 +162,7 @@ class EarlierLevels:
         for _, _, method, runner in self._commands:
             self._replace(runner, form=level11_type(method.answer))
             if any(form.differs_at_level_11 for form in method.forms):
-                reader = partial(_level11_reader, self._note_unknown, method)
+                reader = partial(_level11_reader, self._others, method)
                 readers = [*map(reader, method.parameters)]
                 self._replace(runner, readers=readers, more=method.more and reader(method.more))
 
@@ -185,7 +183,7 @@ class EarlierLevels:
                         value_codec=old(table.form),
                     )
         for _, _, method, runner in self._commands:
-            reader = partial(_level9_reader, self._note_unknown, method)
+            reader = partial(_level9_reader, self._others, method)
             self._replace(
                 runner,
                 form=old(method.answer),
@@ -314,16 +312,16 @@ def _defaults(shape: Shape, codecs: dict[str, Level4ValueType]) -> dict[str, Any
 
 
 def _level9_reader(
-    note_unknown: Callable[..., None], method: Method, parameter: Parameter
+    others: OtherClasses, method: Method, parameter: Parameter
 ) -> Callable[..., Any]:
     parameter = level11_parameter(method.name, parameter)
-    return parser_of(method, with_old_unions(method.name, parameter), note_unknown)
+    return parser_of(method, with_old_unions(method.name, parameter), others)
 
 
 def _level11_reader(
-    note_unknown: Callable[..., None], method: Method, parameter: Parameter
+    others: OtherClasses, method: Method, parameter: Parameter
 ) -> Callable[..., Any]:
-    return parser_of(method, level11_parameter(method.name, parameter), note_unknown)
+    return parser_of(method, level11_parameter(method.name, parameter), others)
 
 
 def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any]:

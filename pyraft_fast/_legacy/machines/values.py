@@ -36,7 +36,7 @@ class Level4ValueType(Level9ValueType):
 
     def __init__(self, exact: ValueType) -> None:
         exact = former_type(exact)
-        for name in (*SHARED, "has_limits", "has_generated", "readback", "unchecked"):
+        for name in (*SHARED, "has_limits", "has_generated", "where"):
             setattr(self, name, getattr(exact, name))
         traits, self._decode, self.is_fixed = exact.traits, decoder_of(exact), exact.is_frozen
         self.escapes_null = self.has_enums = self.has_iterables = self.has_open_models = False

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from pyraft_fast.machines._classes.machine import with_fresh_defaults
 from pyraft_fast.machines._values.arguments import ArgumentIntake, WordReader
+from pyraft_fast.machines._values.messages import WrongArgument
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -133,10 +134,17 @@ class Method(NamedTuple):
         more = self.more and self.more._replace(form=replace(self.more.form))
         return self._replace(parameters=parameters, more=more, answer=replace(self.answer))
 
+    def bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:
+        """Match a call's arguments with the parameters. Raises WrongArgument."""
+        try:
+            return self.signature.bind(*args, **kwargs)
+        except TypeError as error:
+            raise WrongArgument(f"{self.name}: {error}") from None
+
     def words(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], is_stored: bool = False
     ) -> list[Any]:
-        """A call from Python as the words of a command. Raises TypeError as the method would.
+        """A call from Python as the words of a command. Raises WrongArgument.
 
         The words end with the last argument that is given, since an older node may lack the later
         parameters. With `is_stored`, which is for timers, a call that skips a parameter or passes a
@@ -145,7 +153,7 @@ class Method(NamedTuple):
         """
         has_valid_count = self.least <= len(args) <= (self.most or len(args))
         if kwargs or self.keywords or not has_valid_count:  # binding is slow, so we avoid it
-            bound = self.signature.bind(*args, **kwargs)
+            bound = self.bind(args, kwargs)
             args = bound.args
             if bound.kwargs:  # an earlier parameter was left out, or some are keyword-only
                 names = list(self.signature.parameters)

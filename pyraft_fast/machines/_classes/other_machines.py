@@ -16,6 +16,7 @@ from pyraft_fast.machines._classes.machine import Machine, with_fresh_defaults
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.savepoints import Savepoint
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.messages import UNSENDABLE, WrongArgument, misfit
 from pyraft_fast.machines._values.places import field_paths
 
 LAZY: Final = (Iterator, KeysView, ValuesView)  # answers that would read the state later
@@ -112,7 +113,7 @@ def _checked_arguments(
     method: Method, args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> inspect.BoundArguments:
     """Bind a call's arguments to the parameters, and check each. Raises if they do not fit."""
-    bound = method.signature.bind(*args, **kwargs)
+    bound = method.bind(args, kwargs)
     given = bound.arguments
     in_order = (*method.parameters, method.more)  # `more` is the `*args` parameter, or None
     parameters = dict(zip(method.signature.parameters, in_order, strict=False))
@@ -130,7 +131,12 @@ def _checked(parameter: Parameter, value: Any) -> Any:
     If that changes nothing, the caller's own object is returned, as in an ordinary Python call.
     """
     # `Any` declares no class to rebuild, so the object itself is passed on, and loses nothing.
-    is_untyped = parameter.form.kind is Any
-    checked = parameter.parse_python(parameter.form.plain(value, not is_untyped))
+    form = parameter.form
+    is_untyped = form.kind is Any
+    try:
+        data = form.plain(value, not is_untyped)
+    except UNSENDABLE as error:
+        raise misfit(form.title, form.where, value, error, WrongArgument) from None
+    checked = parameter.parse_python(data)
     is_same = is_untyped or (type(checked) is type(value) and checked == value)
     return value if is_same else checked

@@ -241,9 +241,10 @@ class CommandRunner:
         try:
             self.check_version(words[0])
             value = self.call(words)
-            # The answer is encoded first, so that a write changes nothing if that fails. A string
-            # or None is plain data already.
-            if not (type(value) is str or value is None):
+            # The answer is encoded first, so that a write changes nothing if that fails. None is
+            # plain data already. So is a string, but a Python caller may take it for another type.
+            is_checked = self.is_typed and transaction.captured is not None
+            if value is not None and (is_checked or type(value) is not str):
                 # `_packed_answer` gives None if it cannot be used, and `answer` then makes plain
                 # data.
                 value = self._packed_answer(value) or self.answer(value)

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable
 from copy import deepcopy
 from typing import Any
 
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable
 from pyraft_fast.machines._state.owner import StateOwner
@@ -34,12 +36,19 @@ class AssignedDict:
         return getattr(self.plain, name)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        if self.ttls.get(key) is not None:
+        if self._needs_word_on_expiry(key, value):
             if self.table.transaction.refuses_mistakes():
                 self.unstated_keys.add(key)
             elif self.plain.get(key) is not value:  # at earlier levels, `+=` on a list keeps it
                 del self.ttls[key]
         self.plain[key] = value
+
+    def _needs_word_on_expiry(self, key: Any, value: Any) -> bool:
+        """Whether an item has a deadline, and gets another value than its own mutable object."""
+        if self.ttls.get(key) is None:
+            return False
+        is_written_back = self.plain.get(key) is value and not self.table.form.is_fixed
+        return not (is_written_back and entry_allows(WHOLE_VALUES))
 
     def update(self, /, *args: Any, **kwargs: Any) -> None:
         """Like `dict.update`. Replacing an item counts as an assignment."""
@@ -48,7 +57,9 @@ class AssignedDict:
             return
         items = dict(*args, **kwargs)
         if self.table.transaction.refuses_mistakes():
-            self.unstated_keys.update(key for key in items if self.ttls.get(key) is not None)
+            self.unstated_keys.update(
+                key for key in items if self._needs_word_on_expiry(key, items[key])
+            )
         else:
             self._forget_expiries(key for key in items if self.plain.get(key) is not items[key])
         self.plain.update(items)

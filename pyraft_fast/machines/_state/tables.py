@@ -4,8 +4,8 @@
 Most methods turn a key into its name, and then call `fetch`, `has`, `assign` or `remove`, so only
 the items in use are decoded.
 
-A plain assignment does not say whether an item keeps its deadline, so the write must state that
-with `set` or `expire`. Earlier levels guess from the reads that the lookups note in `read_names`.
+Assigning another value does not say whether an item keeps its deadline, so the write must state
+that with `set` or `expire`. Earlier levels guess from the reads that lookups note in `read_names`.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -14,7 +14,9 @@ from datetime import timedelta
 from typing import Any, Final
 
 from pyraft_fast._native._borrow import Loop
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import storable
+from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.scans import ScannableView
 from pyraft_fast.machines._state.store_view import GONE, StoreView
@@ -338,6 +340,13 @@ class StoredDict(ScannableView):
     def _assign_expiring(self, name: str, value: Any) -> None:
         """Assign to an item that has a deadline, which stays until the command states another."""
         keep_expiry = self.transaction.rules.overrule_expiry(self, name, value)
+        # Writing back the item's own object is a change in place, so there is nothing to state.
+        if (
+            keep_expiry is None
+            and self.held.get(name, GONE) is value
+            and entry_allows(WHOLE_VALUES)
+        ):
+            keep_expiry = True
         is_unstated = keep_expiry is None and self.has(name)  # or else the item has expired
         self._replace(name, value, keep_expiry or is_unstated)
         if is_unstated:

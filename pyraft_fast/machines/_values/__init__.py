@@ -17,20 +17,20 @@ checked. Start reading at `value_type`, through which other packages use all thi
     building the graph    building/, hints, known_types, constraints, limits
     record classes        records, record_classes, record_checks, hooks
     the codecs            codecs/, rare_codecs, tagged, pseudo_scalar, members, two_formats
-    their helpers         purpose, plain, standard_values, times, iterators
+    their helpers         purpose, plain, standard_values, times, iterators, by_identity
     pydantic              models, validation, model_codecs, opaque, opaque_records,
                           pydantic_internals
     facts about a type    traits/, places, immutable, fingerprinted
     classes that change   stored, unknown_fields, rewriting, walk, enum_translation, enum_fallbacks
-    finding losses        losses, readback, differences, undeclared_attributes, equality, notices,
-                          growth, messages
-    calls                 arguments, answer
+    finding losses        losses, differences, undeclared_attributes, loaded_attributes, withheld,
+                          equality, growth, messages
+    calls                 arguments, answer, carried_fields
     a machine's dicts     table, dict_views
 
 These rules always hold:
 
-1. A value comes back whole, or the operation that would lose data is refused. A type that we have
-   not decided on is refused at the start.
+1. A value comes back whole, or the store, call or answer that would change it is refused. A type
+   that we have not decided on is refused at the start.
 2. Stored bytes stay readable. During a rolling upgrade, the older release must also read those
    that the newer one writes. "Release 0.8" and the like name releases of pyraft-fast; a release
    without a number is one of the user's program.

@@ -20,11 +20,12 @@ caller, who sends plain data, whereas a Redis client sends text.
 import threading
 from collections.abc import Callable, Sequence
 from itertools import chain, repeat
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._values import record_classes
 from pyraft_fast.machines._values.conversions.words import PREPARED
 from pyraft_fast.machines._values.messages import misfit
 from pyraft_fast.machines._values.plain import decode, encode
@@ -32,14 +33,39 @@ from pyraft_fast.machines._values.purpose import (
     ARGUMENT,
     NEW_ARGUMENT,
     NEW_TEXT,
+    TEXT,
     TIMER_ARGUMENT,
     Purpose,
 )
-from pyraft_fast.machines._values.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.unknown_fields import FieldName, UnknownFields, omit_lacking
 from pyraft_fast.machines._values.value_type import ValueType
 
-# Takes an argument's type, its data with unknown fields, and its value.
-NoteUnknown = Callable[[ValueType, Any, Any], None]
+
+class OtherClasses(Protocol):
+    """Deals with arguments whose fields differ from ours; see `machines._argument_fields`."""
+
+    def check(self, cls: type, name: FieldName, can_keep: bool) -> None:
+        """Raise unless an unknown field may be kept, or may be left out if it cannot be kept."""
+
+    def note(self, value_type: ValueType, data: Any, value: Any) -> None:
+        """Tell the running write of a Python caller's argument with unknown or lacking fields."""
+
+
+class FieldCheck:
+    """Asks `others` about each unknown field that a pass finds in an argument."""
+
+    def __init__(self, others: OtherClasses, can_keep: bool) -> None:
+        self._others = others
+        self._can_keep = can_keep
+
+    def lifted(self, codec: Any, record: Any, unknown: dict[Any, Any]) -> None:
+        for name in unknown:
+            is_input = record_classes.is_init_var(codec.cls, name)
+            if not (is_input or record_classes.ignores_extras(codec.cls)):
+                self._others.check(codec.cls, name, self._can_keep)
+
+    def lowered(self, codec: Any, record: Any, data: dict[Any, Any]) -> None:
+        """These passes only lift."""
 
 
 class WordReader:
@@ -65,22 +91,36 @@ class WordReader:
         self._read_noting(word, notes)
         return notes.has_unknown
 
-    def keeping_unknown(self, note: NoteUnknown) -> Callable[[Any, bool], Any]:
-        """Return a variant of `read` that reports unknown fields to `note`.
+    def for_write(self, others: OtherClasses) -> Callable[[Any, bool], Any]:
+        """Return a variant of `read` that reports fields that differ from ours to `others`.
 
         A Python caller of another release may send fields that our class lacks. They must be kept
-        if the write stores the record.
+        if the write stores the record. A Redis client's cannot, since nothing has validated them.
         """
-        notes = ARGUMENT.noting()  # it can be reused, since a node runs one write at a time
+        # These can be reused, since a node runs one write at a time.
+        notes = ARGUMENT.noting(FieldCheck(others, can_keep=True))
+        text = TEXT.noting(FieldCheck(others, can_keep=False))
 
         def read(word: Any, is_typed: bool = False) -> Any:
             if not is_typed:
-                return self.read(word, False)
-            notes.has_unknown = False
+                return self._read_noting(word, text)
+            notes.has_unknown = notes.lacks_default = False
             value = self._read_noting(word, notes)
-            if notes.has_unknown:
-                note(self._value_type, self._value_type.data_in(word), value)
+            if notes.has_unknown or notes.lacks_default:
+                others.note(self._value_type, self._value_type.data_in(word), value)
             return value
+
+        return read
+
+    def for_read(self, others: OtherClasses, has_limits: bool) -> Callable[[Any, bool], Any]:
+        """Like `for_write`, for a read, which keeps nothing. Its words were not prepared."""
+        check = FieldCheck(others, can_keep=False)
+        # Nobody reads their notes, so all threads can share these.
+        typed = (NEW_ARGUMENT if has_limits else ARGUMENT).noting(check)
+        text = (NEW_TEXT if has_limits else TEXT).noting(check)
+
+        def read(word: Any, is_typed: bool = False) -> Any:
+            return self._read_noting(word, typed if is_typed else text)
 
         return read
 
@@ -92,6 +132,8 @@ class WordReader:
 
     def _misfit(self, word: Any, error: Exception) -> CommandError:
         value_type = self._value_type
+        if value_type.is_prepared(word):
+            word = value_type.data_in(word)
         return misfit(value_type.title, self._what, word, None if value_type.is_simple else error)
 
 
@@ -128,26 +170,30 @@ class ArgumentIntake:
         except (msgspec.DecodeError, ValueError) as error:
             raise misfit(self._value_type.title, self._what, word, error) from None
 
-    def prepare(self, word: Any, is_typed: bool) -> Any:
-        """Check a word, and return the word to log in its place. Raises CommandError."""
+    def prepare(self, word: Any, is_typed: bool, text: Purpose = NEW_TEXT) -> Any:
+        """Check a word, and return the word to log in its place. Raises CommandError.
+
+        `text` reads a Redis client's word, whose unknown fields no later step would see.
+        """
         # The word's command has blocked, and is submitted again.
         if self._value_type.is_prepared(word):
             return word
         if self.may_vary(word, is_typed):
-            return self._completed(word, is_typed)
+            return self._completed(word, is_typed, text)
         if self._has_constraints:
             self.accept(word, is_typed)
         return word
 
-    def _completed(self, word: Any, is_typed: bool) -> Any:
+    def _completed(self, word: Any, is_typed: bool, text: Purpose) -> Any:
         """Run the validators and factories, and return a word with their result.
 
-        It keeps any fields that only the caller's release knows.
+        A Python caller's records keep the fields that only its release knows, and go on lacking
+        those that only ours does.
         """
         value_type = self._value_type
         notes = self._notes.purpose
-        notes.has_unknown = False
-        value = self._parse(word, notes if is_typed else NEW_TEXT)
+        notes.has_unknown = notes.lacks_default = False
+        value = self._parse(word, notes if is_typed else text)
 
         # A prepared word is msgpack behind the prefix PREPARED. If the type takes bytes, a real
         # argument could begin like that. Such a type gets an ordinary word, in which times keep
@@ -159,6 +205,8 @@ class ArgumentIntake:
                 unknown = UnknownFields()
                 unknown.note(value_type, value_type.data_in(word), value)
                 data = unknown.restore(None, value_type, decode(encode(data)), value)
+            if notes.lacks_default:
+                data = omit_lacking(value_type, value_type.data_in(word), data, value)
             return PREPARED + encode(data) if has_prefix else value_type.word_with(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(value_type.title, self._what, word, error) from None
@@ -196,8 +244,12 @@ class CallIntake:
     """
 
     def __init__(
-        self, intakes: Sequence[ArgumentIntake | None], more: ArgumentIntake | None
+        self,
+        intakes: Sequence[ArgumentIntake | None],
+        more: ArgumentIntake | None,
+        others: OtherClasses,
     ) -> None:
+        self._text = NEW_TEXT.noting(FieldCheck(others, can_keep=False))
         self._intakes = intakes
         self._more = more
         self.has_intakes = any((*intakes, more))
@@ -216,6 +268,6 @@ class CallIntake:
         """Check the arguments, and complete them in `words`."""
         intakes = chain(self._intakes, repeat(self._more))
         words[1:] = [
-            word if intake is None else intake.prepare(word, is_typed)
+            word if intake is None else intake.prepare(word, is_typed, self._text)
             for word, intake in zip(words[1:], intakes, strict=False)
         ]

@@ -5,8 +5,8 @@ attributes that are not fields. But a value may become its declared type if that
 1 may come back as 1.0, and a dict as the dataclass with the same fields.
 
 Throughout, `given` is the program's value, and `back` is the result of encoding and decoding it.
-`losses` and `readback` turn the differences into refusals and warnings. A tagged union uses them to
-choose the alternative that loses least.
+`losses` turns the differences into refusals. A tagged union uses them to choose the alternative
+that loses least.
 """
 
 import inspect
@@ -56,6 +56,7 @@ class Difference(NamedTuple):
     owner: Owner
     given: Any
     back: Any
+    record: Any = None  # the given one, for an attribute that is no field
 
 
 class Comparison:
@@ -63,11 +64,10 @@ class Comparison:
 
     `differences` lists the inner values that have changed. `attributes` has the attributes of the
     records in `given` that are not fields. `conversions` has the pairs of classes of which one
-    became the other. With `items_max`, only the first items of each container are compared.
+    became the other.
     """
 
-    def __init__(self, given: Any, back: Any, items_max: int | None = None) -> None:
-        self._items_max = items_max
+    def __init__(self, given: Any, back: Any) -> None:
         self.differences: list[Difference] = []
         self.attributes: dict[Owner, list[Any]] = {}
         self.conversions: set[tuple[type, type]] = set()  # of classes, even if nothing is lost
@@ -214,7 +214,7 @@ class Comparison:
         ours, theirs = undeclared_attributes(given), undeclared_attributes(back)
         for name in ours | theirs:
             pair = ours.get(name, ABSENT), theirs.get(name, ABSENT)
-            self._undeclared.append(Difference(Change.ATTRIBUTE, (type(given), name), *pair))
+            self._undeclared.append(Difference(Change.ATTRIBUTE, (type(given), name), *pair, given))
 
     def _compare_entries(self, given: Mapping[Any, Any], back: Any, owner: Owner) -> None:
         if not self._is_new(given):
@@ -230,7 +230,7 @@ class Comparison:
         # with `Stored(missing=...)`.
         if self._fields and len(back) > len(given):
             self._note(Change.VALUE, owner, given, back)
-        for key, item in itertools.islice(given.items(), self._items_max):
+        for key, item in given.items():
             if key in back:
                 self._compare(item, back[key], owner)
             else:
@@ -242,7 +242,7 @@ class Comparison:
         if len(given) != len(back):
             self._note(Change.VALUE, owner, given, back)
             return
-        for item, other in itertools.islice(_pairs(given, back), self._items_max):
+        for item, other in _pairs(given, back):
             self._compare(item, other, owner)
 
     def _compare_scalars(self, given: Any, back: Any, owner: Owner) -> None:

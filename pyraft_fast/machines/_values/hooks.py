@@ -28,10 +28,11 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
+from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.equality import is_same
-from pyraft_fast.machines._values.notices import warn_underived
 from pyraft_fast.machines._values.record_classes import (
     caches_hash,
     has_fields_in_dict,
@@ -44,6 +45,7 @@ from pyraft_fast.machines._values.records import (
     force_field,
     list_fields,
 )
+from pyraft_fast.machines._values.undeclared_attributes import withhold_attributes
 
 IMMUTABLE: Final = frozenset(
     {str, int, float, bool, bytes, type(None), date, datetime, time, timedelta, Decimal, UUID}
@@ -94,13 +96,10 @@ def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, A
     """An instance with exactly these fields, and the other attributes that its hook sets."""
     backup = FieldBackup(fields)
     record = new_object(cls, fields)
-
-    # A hook may refuse a value that was valid when it was stored, such as a date that must lie
-    # ahead. The record must load all the same, or no write could repair it.
     try:
         hook(record)
     except Exception as error:
-        warn_underived(cls, error)
+        _load_despite(record, error)
 
     # Undo the hook's edits inside the fields, and then its assignments to them.
     backup.restore(fields)
@@ -120,8 +119,8 @@ def derive_private(model: Any) -> None:
     backup, other_backup = FieldBackup(fields), FieldBackup(others)
     try:
         model.model_post_init(None)
-    except Exception as error:  # a stored model must load even if its hook refuses it
-        warn_underived(type(model), error)
+    except Exception as error:
+        _load_despite(model, error)
 
     # Undo all else, except for copies of fields to which a private attribute may refer.
     backup.restore(fields)
@@ -133,6 +132,17 @@ def derive_private(model: Any) -> None:
     for name, value in (("__dict__", fields), *others.items()):
         if getattr(model, name) is not value:
             object.__setattr__(model, name, value)
+
+
+def _load_despite(record: Any, error: Exception) -> None:
+    """Let a record load with its fields alone, since its hook has refused it; see `withheld`."""
+    if entry_allows(WHOLE_VALUES):
+        withhold_attributes(record, error)
+
+
+def is_constant(value: Any) -> bool:
+    """Whether a value is a scalar that cannot be changed in place."""
+    return type(value) in IMMUTABLE or isinstance(value, Enum)
 
 
 def _may_refer_to_fields(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
@@ -161,14 +171,14 @@ def _is_equal_copy(assigned: Any, loaded: Any) -> bool:
 def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
     """A struct with exactly these fields. It cannot be made without running its hook.
 
-    Unlike `_rebuild_derived`, this logs no refusal, and keeps no copy that the hook has made of a
-    field.
+    Unlike `_rebuild_derived`, this keeps no copy that the hook has made of a field.
     """
     backup = FieldBackup(fields)
     try:
         struct = cls(**fields)
-    except Exception as error:  # a stored struct must load even if its hook refuses it
+    except Exception as error:
         struct = _refused_struct(cls, error)
+        _load_despite(struct, error)
     backup.restore(fields)
     for name, value in fields.items():
         force_field(struct, name, value)

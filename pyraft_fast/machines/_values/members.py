@@ -10,7 +10,7 @@ from typing import Any, get_args
 
 import msgspec
 
-from pyraft_fast.machines._values import losses, notices
+from pyraft_fast.machines._values import losses
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.opaque import opaque_or_none
 from pyraft_fast.machines._values.plain import from_json, plain, to_json
@@ -25,9 +25,9 @@ class Members(PseudoScalar):
     Raises TypeError if the members have no such data, or if two have the same.
     """
 
-    def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
-        super().__init__(cls, place, is_optional)
-        self._pydantic_codec = opaque_or_none(cls, place)  # pydantic's codec, if it has one
+    def __init__(self, cls: Any, is_optional: bool = False) -> None:
+        super().__init__(cls, is_optional)
+        self._pydantic_codec = opaque_or_none(cls)  # pydantic's codec, if it has one
         self.values: list[Any] = []  # for schemas: in our spelling, which needs no pydantic
         self.names: dict[str, Any] = {}  # an enum's entries of `values`, by name
         self._by_json: dict[str, Any] = {}
@@ -54,7 +54,7 @@ class Members(PseudoScalar):
         return [*self.values, None] if self.is_optional else self.values
 
     def or_none(self) -> Members:
-        return Members(self.cls, self.place, True)
+        return Members(self.cls, True)
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:

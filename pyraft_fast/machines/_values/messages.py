@@ -6,6 +6,11 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError, text_of
 
 PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
+UNSENDABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)  # as codecs raise them
+
+
+class WrongArgument(CommandError, TypeError):
+    """A Python caller's arguments do not fit the method, so nothing was sent."""
 
 
 def title_of(hint: Any) -> str:
@@ -28,7 +33,13 @@ def explained(error: BaseException) -> str:
     return re.sub(r"(expected|got) `([^`]*)`", reworded, text)
 
 
-def misfit(title: str, what: str, word: Any, error: Exception | None) -> CommandError:
+def misfit(
+    title: str,
+    what: str,
+    word: Any,
+    error: Exception | None,
+    cls: type[CommandError] = CommandError,
+) -> CommandError:
     """Build the error for an argument `word` that lacks the type `title` of parameter `what`."""
     detail = "" if error is None else f": {explained(error)}"
-    return CommandError(f"{what} must be {title}, not {word!r:.100}{detail}")
+    return cls(f"{what} must be {title}, not {word!r:.100}{detail}")

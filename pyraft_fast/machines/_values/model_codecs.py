@@ -28,7 +28,13 @@ from msgspec import inspect as msgspec_types
 
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._store.rules import EXACT_TYPES
-from pyraft_fast.machines._values import hooks, models, pydantic_internals, validation
+from pyraft_fast.machines._values import (
+    hooks,
+    loaded_attributes,
+    models,
+    pydantic_internals,
+    validation,
+)
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
     TAG,
@@ -216,6 +222,7 @@ class Model(PydanticCodec):
 
         if pydantic_internals.has_post_init(self.cls):
             self.derive_private(model)
+            loaded_attributes.remember(self, model)
         return model
 
     def derive_private(self, model: Any) -> None:

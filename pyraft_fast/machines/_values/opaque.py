@@ -20,7 +20,7 @@ from typing import Any, Final, get_args, get_origin
 from msgspec import ValidationError
 
 from pyraft_fast._output.redaction import MASK
-from pyraft_fast.machines._values import losses, models, notices, validation
+from pyraft_fast.machines._values import losses, models, validation
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.immutable import is_immutable
 from pyraft_fast.machines._values.iterators import listed
@@ -43,8 +43,8 @@ class Opaque(PseudoScalar):
     Redis clients are not checked.
     """
 
-    def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
-        super().__init__(cls, place, is_optional)
+    def __init__(self, cls: Any, is_optional: bool = False) -> None:
+        super().__init__(cls, is_optional)
         self._adapter = models.shared_adapter(cls)
 
         # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
@@ -74,13 +74,13 @@ class Opaque(PseudoScalar):
         self.has_records = bool(records)
         self.is_compared = False  # whether the catalog describes those; release 0.11 does not
         self._has_typed_dicts = "typed-dict" in types
-        self._has_iterators = "generator" in types
+        self.has_iterators = "generator" in types
         # pydantic reads both of these types as iterators. `_value_of` makes a list only of an
         # `Iterable`.
         self._is_iterator = self._is_iterable or (get_origin(cls) or cls) is Generator
 
     def or_none(self) -> Opaque:
-        return Opaque(self.cls, self.place, True)
+        return Opaque(self.cls, True)
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
@@ -88,8 +88,6 @@ class Opaque(PseudoScalar):
         if self._is_iterable and not purpose.is_legacy:
             # Writing would use up an iterator, and `_check` needs the items again.
             value = listed(value)
-        if purpose.is_exact and isinstance(value, Iterator):
-            notices.warn_used_up(self.place, type(value).__name__)
 
         data = self._data_of(value, purpose)
         if purpose.is_legacy:
@@ -154,7 +152,7 @@ class Opaque(PseudoScalar):
         try:
             # Writing would use up the iterators in `value`, which the program still needs. So we
             # read a second value from the data, and write that.
-            return self.written(self._validated(plain(data)) if self._has_iterators else value)
+            return self.written(self._validated(plain(data)) if self.has_iterators else value)
         except TypeError, ValidationError:
             return None
 
@@ -272,10 +270,10 @@ class Opaque(PseudoScalar):
         return validation.validated(self._adapter, data)
 
 
-def opaque_or_none(hint: Any, place: notices.Place) -> Opaque | None:
+def opaque_or_none(hint: Any) -> Opaque | None:
     """pydantic's codec for a type, if it is installed and has one."""
     try:
-        return Opaque(hint, place)
+        return Opaque(hint)
     except TypeError:
         return None
 

@@ -12,18 +12,18 @@ from typing import Any
 
 from msgspec import inspect as msgspec_types
 
-from pyraft_fast.machines._values import models, notices
+from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs import Scalar
 
 
 class PseudoScalar(Scalar):
-    """The codec of `cls`, or with `is_optional` of `cls | None`. `place` names it in warnings."""
+    """The codec of `cls`, or with `is_optional` of `cls | None`."""
 
-    def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
+    def __init__(self, cls: Any, is_optional: bool) -> None:
         super().__init__(str | None if is_optional else str)
         self.cls = cls
-        self.place = place
         self.is_optional = is_optional
+        self.has_iterators = False  # lowering a loaded value would use them up
         # This turns off the shortcuts that would treat a value as msgspec does, here as a `str`.
         self.is_unknown_to_msgspec = True
 

@@ -46,7 +46,7 @@ Rule = Literal[
 
 
 class UnknownFieldsKeeper(Protocol):
-    """An `UnknownFields`, whose module imports this one. `codec` is the record's codec."""
+    """An `UnknownFields`, or the check of an argument's fields. `codec` is the record's codec."""
 
     def lifted(self, codec: Any, record: Any, unknown: dict[Any, Any]) -> None:
         """Remember the fields that a record's data had, and that its class lacks."""
@@ -129,18 +129,17 @@ class Purpose:
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
         """Call `lift(data, other)`, to lift an inner value under other rules.
 
-        This serves arguments, whose readers ask for `has_unknown`, so only that note reaches this
-        purpose. `unknown_fields` is not passed on: `UnknownFields.note` finds an argument's unknown
-        fields afterwards.
+        This serves arguments, so only the notes that their readers ask for reach this purpose.
         """
         if not self.takes_notes:
             return lift(data, other)
         if other not in self._substitutes:
-            self._substitutes[other] = other.noting()
+            self._substitutes[other] = other.noting(self.unknown_fields)
         substitute = self._substitutes[other]
-        substitute.has_unknown = False
+        substitute.has_unknown = substitute.lacks_default = False
         value = lift(data, substitute)
         self.has_unknown |= substitute.has_unknown
+        self.lacks_default |= substitute.lacks_default
         return value
 
 
@@ -182,13 +181,15 @@ INNER_ARGUMENT: Final = Purpose(Route.CALL, "argument", "zones")
 # Finding out whether an argument lacks a generated default.
 PROBE: Final = CALL.having("probe")
 
-# Answers. RETURN is for Python callers, HAND_OVER for those in this process, and SHOW for Redis
-# clients. Indexes use the bare ANSWER, to order pydantic's types by their text.
+# Answers. RETURN is the format for Python callers, and REPLY lowers to it without loss. HAND_OVER
+# does that for callers in this process, and SHOW is for Redis clients. Indexes use the bare ANSWER,
+# to order pydantic's types by their text.
 ANSWER: Final = Purpose(Route.BARE)
 RETURN: Final = Purpose(Route.REMOTE, "zones")
+REPLY: Final = RETURN.having("exact")
 # Reading an answer that `ValueType.encode_reply` has encoded like the state, for speed.
 RECEIVE: Final = Purpose(Route.ENCODED, "zones")
-HAND_OVER: Final = Purpose(Route.LOCAL, "zones")
+HAND_OVER: Final = Purpose(Route.LOCAL, "zones", "exact")
 SHOW: Final = Purpose(Route.SHOWN)
 # For an operator, who must not see a `SecretStr`.
 INSPECT: Final = SHOW.having("masked")

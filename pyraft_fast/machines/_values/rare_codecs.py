@@ -137,7 +137,8 @@ class DefaultMap(MapCodec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         factory = getattr(value, "default_factory", None) or self.factory
         # Another factory will do if it gives an equal value, as `lambda: 0` does for `int`.
-        if purpose.is_stored and factory is not self.factory and factory() != self.factory():
+        is_checked = purpose.is_stored or (purpose.is_answer and purpose.is_exact)
+        if is_checked and factory is not self.factory and factory() != self.factory():
             raise TypeError(
                 f"this defaultdict would come back with {self.factory()!r} for missing keys: use "
                 "a dict and `setdefault`"

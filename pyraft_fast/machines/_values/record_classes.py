@@ -40,6 +40,18 @@ def has_custom_output(cls: Any) -> bool:
     return is_private or bool(config and config.omit_defaults) or models.has_own_output(cls)
 
 
+def ignores_extras(cls: Any) -> bool:
+    """Whether a class asks for undeclared keys to be left out, as pydantic's do by default."""
+    config = getattr(cls, "model_config" if models.is_model(cls) else "__pydantic_config__", {})
+    default = "ignore" if models.is_validated(cls) else "forbid"
+    return (config.get("extra") or default) == "ignore"
+
+
+def are_namesakes(one: type, other: type) -> bool:
+    """Whether two classes have one name, apart from the arguments in pydantic's `Page[int]`."""
+    return one.__name__.partition("[")[0] == other.__name__.partition("[")[0]
+
+
 def has_hook(cls: Any) -> bool:
     """Whether each load of a record runs a hook that the program has written."""
     if models.is_model(cls):
@@ -62,6 +74,11 @@ def takes_init_vars(cls: Any) -> bool:
     except TypeError:
         return True
     return False
+
+
+def is_init_var(cls: Any, name: Any) -> bool:
+    """Whether a key that is no field is an argument of a dataclass's hook."""
+    return takes_init_vars(cls) and name in cls.__dataclass_fields__
 
 
 def init_vars_in(cls: Any, data: dict[str, Any]) -> Iterator[Any]:

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import ValidationError
 from msgspec import inspect as msgspec_types
 
-from pyraft_fast.machines._values import models, notices
+from pyraft_fast.machines._values import models, record_classes
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar, TupleCodec
 from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.plain import decode, encode
@@ -99,7 +99,7 @@ class Tagged(Choice):
         for given, made in comparison.conversions:
             loses_class |= given in self.confusable_classes
             if made in self.confusable_classes and models.is_record(given):
-                is_renamed |= not notices.are_namesakes(given, made)
+                is_renamed |= not record_classes.are_namesakes(given, made)
         changed = len(comparison.differences) if is_unequal else 0
         return Flaws(has_other_class, loses_class, is_unequal, changed, is_renamed)
 

@@ -25,7 +25,7 @@ from typing import Any, Final, get_origin
 
 from msgspec import UNSET, ValidationError
 
-from pyraft_fast.machines._values import models, notices, validation
+from pyraft_fast.machines._values import models, validation
 from pyraft_fast.machines._values.codecs import (
     Choice,
     Codec,
@@ -65,20 +65,20 @@ class TwoFormats(PseudoScalar):
     def __init__(
         self,
         cls: Any,
-        place: notices.Place,
         exact: Codec,
         json_codec: Opaque | None,
         is_optional: bool = False,
     ) -> None:
-        super().__init__(cls, place, is_optional)
+        super().__init__(cls, is_optional)
         # `_exact` checks the type's limits, and `exact` is the same codec without them.
         self._exact, self.exact, self.json_codec = exact, exact.bare, json_codec
         self._origin = get_origin(cls) or cls
         self.is_iterable = self._origin in ITERABLES
+        self.has_iterators = self._origin is Generator  # an `Iterable` is loaded as a list
         self.is_mutable = True
 
     def or_none(self) -> TwoFormats:
-        return type(self)(self.cls, self.place, self._exact, self.json_codec, True)
+        return type(self)(self.cls, self._exact, self.json_codec, True)
 
     def children(self) -> Iterable[Codec]:
         return (self.exact,)
@@ -100,9 +100,6 @@ class TwoFormats(PseudoScalar):
         # We may lower the value several times, and an iterator would be empty after the first.
         if self.is_iterable and type(value) is not list:
             value = drained(listed(value))
-        # A `Generator` is loaded as an iterator, which can be read once. An `Iterable` is a list.
-        if self._origin is Generator and purpose.is_stored and purpose.is_exact:
-            notices.warn_used_up(self.place, "Generator")
 
         # Neither Redis clients nor indexes must see the mark. Indexes use the purpose ANSWER.
         if purpose.is_shown or purpose is ANSWER:

@@ -6,6 +6,7 @@ leave out those whose loss is harmless, such as the result of a `cached_property
 """
 
 import inspect
+from annotationlib import Format, get_annotations
 from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
@@ -13,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast.machines._values import models, pydantic_internals, records
+from pyraft_fast.machines._values.withheld import Withheld
 
 NOT_IN_CLASS: Final = sentinel("NOT_IN_CLASS")
 # The prefixes of the attributes that Python, pydantic, attrs and SQLAlchemy keep for their own use.
@@ -44,7 +46,45 @@ def undeclared_attributes(value: Any) -> dict[str, Any]:
 
     if models.is_model(cls):
         found.update(models.private_of(value))
-    return found
+    return {name: item for name, item in found.items() if type(item) is not Withheld}
+
+
+def withhold_attributes(record: Any, error: Exception) -> None:
+    """Make all that a hook may have been about to set unusable, since it has raised `error`."""
+    cls: Any = type(record)
+    names = {*undeclared_attributes(record)}
+    if models.is_model(cls):
+        names.update(pydantic_internals.private_attributes_of(cls))
+    elif hasattr(record, "__dict__"):
+        names.update(_class_defaults(cls))
+
+    private = getattr(record, pydantic_internals.PRIVATE, None)
+    for name in names:
+        withheld = Withheld(
+            f"{cls.__name__}.{name} is unknown, because the post-init hook raised {error!r:.200} "
+            "for a stored record: compute it in a property, or move that check into the command"
+        )
+        if private is not None and name not in vars(record):
+            private[name] = withheld
+        elif name in _other_slots(cls):
+            object.__setattr__(record, name, withheld)
+        else:
+            vars(record)[name] = withheld
+
+
+@lru_cache(maxsize=1024)
+def _class_defaults(cls: Any) -> list[str]:
+    """Return the class attributes like `total = 0`, which a hook may be meant to override."""
+    others = {*(records.attribute_fields(cls) or ())}
+    for base in cls.__mro__:
+        hints = get_annotations(base, format=Format.STRING)
+        others.update(name for name, hint in hints.items() if "ClassVar" in hint)
+    return [
+        name
+        for name, item in inspect.getmembers_static(cls)
+        if not (name in others or name.isupper() or name.startswith(("__", *BOOKKEEPING)))
+        and not (callable(item) or hasattr(item, "__get__"))
+    ]
 
 
 def has_changed_attributes(value: Any) -> bool:

@@ -11,6 +11,9 @@ stay, like a column under an ORM. So a record that a write stores gets the unkno
 Only the first is certain. So we warn if a write has met unknown fields in a class, and stores a new
 record of it. Positions count for nothing: if Ann leaves a list, Bob must not get her `is_admin`.
 
+The reverse case is an argument from an older caller, which lacks one of our fields. It may be a
+changed copy of a stored record, so its default must not overwrite a value of that field.
+
 The codecs call `lifted` and `lowered` for each record of an item. Nothing is put into the program's
 objects, or `Order(**vars(order))` would fail.
 """
@@ -23,8 +26,8 @@ from typing import Any, Final, NamedTuple
 from msgspec import ValidationError
 
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast.machines._values.codecs import RecordCodec
-from pyraft_fast.machines._values.notices import warn_undeclared
+from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.codecs import GIVEN, Codec, RecordCodec
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
     CONTENTS,
@@ -32,8 +35,9 @@ from pyraft_fast.machines._values.purpose import (
     KEEP_LIMITED,
     LEGACY_STORE_LIMITED,
 )
+from pyraft_fast.machines._values.records import RecordField
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import records_in
+from pyraft_fast.machines._values.walk import Record, records_in
 
 logger = get_logger(__name__)
 
@@ -70,18 +74,61 @@ def with_declared_only(
 ) -> Any:
     """Return a copy of an argument's data with only those unknown fields that a class declares.
 
-    A visitor's `"is_admin": true` must not wait in the state for a release that adds this field.
-    The result is None if no unknown field is left.
+    A key that its class ignores, such as a visitor's `"is_admin": true`, must not wait in the
+    state for a release that adds this field. The result is None if no unknown field is left.
     """
     data = decode(encode(data))
     has_unknown = False
     for record in [*records_in(value_type.codec, data, value)]:
         undeclared = [name for name in record.unknown if not is_declared(record.codec.cls, name)]
         for name in reversed(undeclared):  # an array must lose its last positions first
-            warn_undeclared(record.codec.cls, name)
             del record.data[name]
         has_unknown |= bool(record.unknown)
     return data if has_unknown else None
+
+
+def lacking_fields(record: Record) -> list[tuple[RecordField, Codec]]:
+    """Return the fields of a Python caller's record that its class seems not to have.
+
+    Senders fill in their own defaults, except in raw input for pydantic, and except for a model's
+    None that stands for "not given".
+    """
+    codec = record.codec
+    is_instance = GIVEN in record.data or not models.is_validated(codec.cls)
+    if record.value is None or not is_instance:
+        return []
+    return [
+        (field, inner)
+        for field, inner in record.lacking
+        if field.has_default and not (codec.may_omit and _field_of(record.value, field) is None)
+    ]
+
+
+def omit_lacking(value_type: ValueType, sent: Any, data: Any, value: Any) -> Any:
+    """Return a copy of an argument's `data` without the fields that it was not `sent` with."""
+    codec = value_type.codec
+    lacking = {
+        id(record.value): lacking_fields(record) for record in records_in(codec, sent, value)
+    }
+    data = decode(encode(data))
+    for record in [*records_in(codec, data, value)]:
+        for field, _ in lacking.get(id(record.value), ()):
+            if record.codec.is_array:
+                record.data.pop()
+            else:
+                record.data.pop(field.stored_name, None)
+    return data
+
+
+def _field_of(record: Any, field: RecordField) -> Any:
+    return record.get(field.name) if isinstance(record, dict) else getattr(record, field.name)
+
+
+def _values_of(value_type: ValueType, stored: bytes, cls: type, name: str) -> Counter[bytes]:
+    """Count the encoded values of one field, in all records of a class within a stored item."""
+    records = records_in(value_type.codec, decode(stored), value_type.fetch(stored))
+    found = (record.codec.by_name(record.data) for record in records if record.codec.cls is cls)
+    return Counter(encode(entries[name]) for entries in found if name in entries)
 
 
 class UnknownFields:
@@ -104,6 +151,8 @@ class UnknownFields:
         self.items: dict[Place, Item] = {}
         self._originals: dict[int, Original] = {}  # by the id of the record
         self._names: dict[type, set[FieldName]] = {}  # of the unknown fields of each class
+        # The defaults that older callers' records have got, by class and stored name.
+        self._made_up: dict[tuple[type, str], set[bytes]] = {}
         self._notices: dict[Notice, str] = {}  # each with the first item that it concerns
 
         # The index for rule 3, with None where equal originals disagree. Filling it means encoding
@@ -130,6 +179,13 @@ class UnknownFields:
         """Remember the records of a value that was made from these data, such as an argument."""
         for record in records_in(value_type.codec, data, value):
             self.lifted(record.codec, record.value, record.unknown)
+
+    def note_lacking(self, record: Record) -> None:
+        """Remember the defaults of the fields that an older caller's record has come without."""
+        for field, codec in lacking_fields(record):
+            with suppress(*NOT_STORABLE):
+                default = encode(codec.lower(_field_of(record.value, field), ENCODE))
+                self._made_up.setdefault((record.codec.cls, field.stored_name), set()).add(default)
 
     def note_plain(self, value_type: ValueType, value: Any) -> None:
         """Remember the records of a value that was fetched before any unknown field was met.
@@ -170,7 +226,23 @@ class UnknownFields:
         self._replaced = None if is_new else self.items.get(place)
         strictly = self._storing_legacy if is_legacy else self._storing
         stored: bytes = value_type.encoded(value, before, strictly, self._encoding)
+        if self._made_up:
+            old = before if self._replaced is None else self._replaced.stored
+            if type(old) is bytes and old != stored:
+                self._refuse_overwriting(value_type, old, stored)
         return stored
+
+    def _refuse_overwriting(self, value_type: ValueType, old: bytes, new: bytes) -> None:
+        """Raise TypeError if an item trades a value for a default that the caller has not sent."""
+        for (cls, name), defaults in self._made_up.items():
+            if cls in value_type.traits.all_classes:
+                had, has = (_values_of(value_type, stored, cls, name) for stored in (old, new))
+                if had - has and not defaults.isdisjoint(has - had):
+                    raise TypeError(
+                        f"the caller's {cls.__name__} lacks the field {name!r}, whose stored value "
+                        "would be overwritten: upgrade the caller, or let it fetch the record and "
+                        "change it in place"
+                    )
 
     def restore(self, place: Place | None, value_type: ValueType, data: Any, value: Any) -> Any:
         """Add the unknown fields of the records in `value` to its `data`, and return `data`.

@@ -13,12 +13,11 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.building.tree import TreeBuilder, UnfilledBuilder
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.conversions.keys import KeyConversions
 from pyraft_fast.machines._values.hints import Scope
-from pyraft_fast.machines._values.messages import explained, title_of
+from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.purpose import STORE
 from pyraft_fast.machines._values.traits import Traits
 
@@ -30,7 +29,7 @@ Declaration = tuple[Any, str, Any, bool, Scope, tuple[type, str] | None, Any]
 class ValueType(KeyConversions):
     """Reads, stores and answers the values of the type `kind`. Raises ConfigError if it cannot.
 
-    - `where` names the place in the program that uses it, for errors and warnings.
+    - `where` names the place in the program that uses it, for errors.
     - `annotated` is `kind` with its constraints. With `is_argument`, validators count too.
     - `scope` is where quoted names in it are looked up.
     - `member` is the class and the attribute that have it, if they may fill in its type variables.
@@ -50,10 +49,7 @@ class ValueType(KeyConversions):
         new_builder: type[TreeBuilder] = TreeBuilder,
     ) -> None:
         self.declaration = kind, where, annotated, is_argument, scope, member, unsent_default
-        place = notices.Place(where)
-        builder = new_builder(
-            place, scope, has_checks=annotated is not None, is_argument=is_argument
-        )
+        builder = new_builder(scope, has_checks=annotated is not None, is_argument=is_argument)
         written = kind
         try:
             if member is not None:
@@ -64,7 +60,6 @@ class ValueType(KeyConversions):
         except RecursionError:
             raise ConfigError(f"{where}: its type is nested too deeply, or without end") from None
 
-        self.title = title_of(kind)
         # This is the type as a generic base class has it, with its variables. Answers, which have
         # no constraints, need none.
         self.declared = self
@@ -78,7 +73,7 @@ class ValueType(KeyConversions):
         # where it stands for `int`. Level 2 does not fill in type variables, and so has stored such
         # values as msgpack, which must stay readable.
         is_simple = (kind if self.declared is self else written) in SIMPLE
-        KeyConversions.__init__(self, kind, root, traits, place, is_simple)
+        KeyConversions.__init__(self, kind, root, traits, where, is_simple)
         self.unsent_default = unsent_default
         # Release 0.11 reads base64 unless the type is spelled `bytes`.
         self.takes_raw_text = builder.fills_all and traits.is_bytes and kind is not bytes

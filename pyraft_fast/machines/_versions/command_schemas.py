@@ -5,8 +5,8 @@ older client or of a waiting timer arrives as a fee. And if `euros` becomes `cen
 knows whether an old 9 is still right.
 """
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._values.value_type import ValueType
@@ -20,7 +20,12 @@ from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.history import CommandSchema
 from pyraft_fast.machines._versions.labels import labels, numbered, relabelings
 from pyraft_fast.machines._versions.losses import Cause, Loss
-from pyraft_fast.machines._versions.schema import Type, alternatives_by_path, describe
+from pyraft_fast.machines._versions.schema import (
+    Type,
+    alternatives_by_path,
+    declared_paths,
+    describe,
+)
 
 NUMBERS: Final = {"int", "float"}
 TIMES: Final = {"datetime", "timedelta"}  # which take a number for seconds
@@ -35,6 +40,16 @@ def command_schema(method: Method) -> CommandSchema:
     return CommandSchema(
         parameters, method.least, describe(answer), numbered(labels(answer, ": its answer"))
     )
+
+
+def argument_paths(commands: Mapping[str, Any]) -> set[str]:
+    """The paths of the fields in the arguments of these schemas, such as "add 2.note"."""
+    types = {
+        f"{name} {at}": described
+        for name, schema in commands.items()
+        for at, (_, described) in enumerate(schema.parameters, 1)
+    }
+    return {*declared_paths(types)} - types.keys()
 
 
 def count_losses(command: str, old: CommandSchema, new: CommandSchema) -> Iterator[Loss]:

@@ -102,6 +102,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     unique: list[str] = []  # the unique indexes, which the data obey
     # The lines of `accepts` that would undo this version's accepted edits. A rollback needs none.
     undoings: list[str] = []
+    removed_arguments: list[str] = []  # the paths of fields, which older callers may still send
 
     def steps_to(self, version: int) -> Steps | None:
         """The migration to a version, or None if it is unknown. Nothing migrates to version 1."""

@@ -39,7 +39,7 @@ from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._versions import catalog
-from pyraft_fast.machines._versions.command_schemas import command_schema
+from pyraft_fast.machines._versions.command_schemas import argument_paths, command_schema
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.losses import differences
 from pyraft_fast.machines._versions.release import Release
@@ -113,7 +113,8 @@ class Outlines(PeerReleases):
         self._in_charge: dict[str, int] | None = None  # the versions in this node's outline
         self._entries: list[catalog.CatalogEntry] = []  # on which `_verdicts` rest
         self._verdicts: dict[tuple[str, str, str], bool] = {}  # the cached results of `_may_run`
-        self._other_fields: set[tuple[type, object]] | None = None  # cached by `is_declared`
+        # The cache for `is_declared` and `is_removed`, with the answers of the second.
+        self._other_fields: dict[tuple[type, object], bool] | None = None
 
     def own(self) -> bytes:
         """Return this node's encoded outline, which its peers pass to `learn`."""
@@ -137,34 +138,47 @@ class Outlines(PeerReleases):
         self._other_fields = None
 
     def is_declared(self, record: type, field: str | int) -> bool:
-        """Whether another class of a machine has this field, in a place where ours stores `record`.
+        """Whether another class of a machine has this field, in a place where ours has `record`.
 
         That class may be in the catalog, on another node, or a later version in this program. A
         field of a record that is stored as an array is given by its position.
         """
+        return (record, field) in self._fields_of_others()
+
+    def is_removed(self, record: type, field: str | int) -> bool:
+        """Like `is_declared`, for the classes that the catalog has or has had."""
+        return self._fields_of_others().get((record, field), False)
+
+    def _fields_of_others(self) -> dict[tuple[type, object], bool]:
         self._refresh()
-        if self._other_fields is None:
-            self._other_fields = set()
+        fields = self._other_fields
+        if fields is None:
+            fields = {}
             for name, lineage in self._lineages().items():
                 classes = _classes_by_path(lineage.releases.get(lineage.active, lineage.newest))
-                for path in self._other_paths(name, lineage):
+                running, recorded = self._running_paths(name, lineage), _recorded_paths(lineage)
+                for path in (*running, *recorded):
                     # In "seats[].place[2].row", the field has the name "row" and the position 2.
                     parent, _, last = path.rpartition(".")
                     keys = [last, *map(int, re.findall(r"\[(\d+)\]$", parent))]
                     parent = catalog.common_spelling(path).rpartition(".")[0]
-                    self._other_fields.update(product(classes[parent], keys))
-        return (record, field) in self._other_fields
+                    fields |= dict.fromkeys(product(classes[parent], keys), path in recorded)
+            self._other_fields = fields
+        return fields
 
-    def _other_paths(self, machine: str, lineage: Lineage) -> set[str]:
-        """The paths inside a machine's fields that some class has, but not the one in charge."""
-        entry = lineage.entry
-        paths = {*declared_paths(entry.schema), *declared_paths(entry.removed)}
+    def _running_paths(self, machine: str, lineage: Lineage) -> set[str]:
+        """The paths in a machine's fields and arguments, in the classes of all nodes."""
+        paths: set[str] = set()
         for release in lineage.releases.values():
             paths |= declared_paths(release.current.schema)
+            paths |= argument_paths(release.current.commands)
         for outline in self._outlines.values():
             paths |= outline.machines[machine].fields if machine in outline.machines else set()
-        own = self._outlines[OWN].machines.get(machine)
-        return {path for path in paths.difference(own.fields if own else ()) if "." in path}
+        for name, method in lineage.newest.shape.methods.items():
+            for outline in self._outlines.values():
+                if method.name in outline.writes:
+                    paths |= argument_paths({name: outline.writes[method.name]})
+        return paths
 
     def is_newer_here(self, names: Sequence[str], code: int) -> bool:
         """Whether this node is newer than a batch's sender, and accepts all its calls."""
@@ -278,11 +292,25 @@ def _signature_of(method: Method, version: int, code: int) -> Signature:
     )
 
 
+def _recorded_paths(lineage: Lineage) -> set[str]:
+    """The paths in a machine's fields and arguments that the catalog has, or has had."""
+    entry = lineage.entry
+    paths = {*declared_paths(entry.schema), *declared_paths(entry.removed), *entry.drops}
+    if history := entry.history:
+        paths.update(history.deleted, history.removed_arguments, argument_paths(history.commands))
+    return paths
+
+
 def _classes_by_path(release: Release) -> dict[str, set[type]]:
-    """The record classes that a machine stores, by their paths in `catalog.common_spelling`."""
+    """The record classes in a machine's fields and arguments, by paths in `common_spelling`."""
     classes = defaultdict(set)
-    for field, form in release.shape.value_types.items():
-        start = field + "[]" * (field in release.tables)
+    forms = {
+        f"{field}[]" if field in release.tables else field: form
+        for field, form in release.shape.value_types.items()
+    }
+    for name, method in release.shape.methods.items():
+        forms |= {f"{name} {at}": form for at, form in enumerate(method.forms, 1)}
+    for start, form in forms.items():
         for path, codec, _ in places_in(form.codec):
             if isinstance(codec, RecordCodec):
                 classes[catalog.common_spelling(f"{start}{path}.")[:-1]].add(codec.cls)

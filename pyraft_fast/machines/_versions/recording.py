@@ -24,7 +24,11 @@ from pyraft_fast.machines._versions.carry_over import (
     retyped_fields,
 )
 from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key, checksum
-from pyraft_fast.machines._versions.command_schemas import argument_losses, count_losses
+from pyraft_fast.machines._versions.command_schemas import (
+    argument_losses,
+    argument_paths,
+    count_losses,
+)
 from pyraft_fast.machines._versions.compatibility import evolution_of
 from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.history import (
@@ -283,7 +287,14 @@ def history_of(release: Release, entry: CatalogEntry) -> History | None:
     for name, paths in new.options.items():
         options[name] = options.get(name, {}) | paths
     undoings = _undoings(release, old, history) if entry.version == release.version else []
-    return replace(history, options=options, unique=sorted(new.unique.values()), undoings=undoings)
+    arguments = argument_paths(old.commands).union(old.removed_arguments)
+    return replace(
+        history,
+        options=options,
+        unique=sorted(new.unique.values()),
+        undoings=undoings,
+        removed_arguments=sorted(arguments - argument_paths(new.commands)),
+    )
 
 
 def _undoings(release: Release, old: History, new: History) -> list[str]:

@@ -6,7 +6,7 @@ from fractions import Fraction
 import pytest
 
 from pyraft_fast import Machine, read, write
-from pyraft_fast.errors import HandlerError
+from pyraft_fast.errors import CommandError, HandlerError
 from pyraft_fast.testing import Cluster
 
 PRICE = Decimal("9.50")
@@ -57,13 +57,12 @@ def shop():
         yield cluster
 
 
-def test_an_answer_that_loses_its_type_is_logged(shop, caplog):
+def test_an_answer_that_would_lose_its_type_is_refused(shop):
     assert shop[Till].declared() == {"total": PRICE}
-    assert [*shop[Till].pair()] == [1, "a"]
-    assert "plain data" not in caplog.text
-    assert (shop[Till].total(), shop[Till].pay()) == ("9.50", {"total": "9.50"})
-    first, second = (line for line in caplog.messages if "a Decimal comes back" in line)
-    assert "total" in first and "pay" in second
+    assert shop[Till].pair() == (1, "a")
+    for call in (shop[Till].total, shop[Till].pay):
+        with pytest.raises(CommandError, match="a Decimal would come back as text"):
+            call()
 
 
 def test_a_tuple_that_would_become_a_list_is_refused(shop):

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-from pyraft_fast.machines._values import hooks, notices, record_classes, records
+from pyraft_fast.machines._values import hooks, record_classes, records
 from pyraft_fast.machines._values.codecs import Anything, Checked, Codec, RecordCodec
 from pyraft_fast.machines._values.constraints import Check
 from pyraft_fast.machines._values.hints import Resolved, Scope, bind, extra_items_of, resolve
@@ -33,7 +33,6 @@ class OpenAnnotation(NamedTuple):
 class Context(NamedTuple):
     """The surroundings of the current annotation. Both stacks begin with their outermost entry."""
 
-    place: notices.Place  # names the field or parameter in warnings
     scope: Scope  # where quoted names are looked up
     has_checks: bool  # without this, limits and validators are ignored
     outer_classes: tuple[Any, ...] = ()  # of the records around it
@@ -53,11 +52,9 @@ class Builder:
     tagged_codec = Tagged
     fills_all = True  # see `hints`
 
-    def __init__(
-        self, place: notices.Place, scope: Scope, *, has_checks: bool, is_argument: bool
-    ) -> None:
+    def __init__(self, scope: Scope, *, has_checks: bool, is_argument: bool) -> None:
         self.is_argument = is_argument
-        self.context = Context(place, scope, has_checks)
+        self.context = Context(scope, has_checks)
         self.record_codecs: dict[tuple[Any, bool], Codec] = {}  # by annotation and `has_checks`
         self.records_with_self: set[Codec] = set()
 
@@ -97,7 +94,7 @@ class Builder:
             codec = make()
         except TypeError:
             with contextlib.suppress(TypeError):
-                return Opaque(hint, self.context.place)
+                return Opaque(hint)
             raise
 
         # Release 0.6 does not know `Self`, so for a type that contains a record with `Self`, it
@@ -108,7 +105,7 @@ class Builder:
             _outside_pseudo_scalars(codec.bare)
         ):
             with contextlib.suppress(TypeError):
-                return self.two_formats(hint, codec, Opaque(hint, self.context.place))
+                return self.two_formats(hint, codec, Opaque(hint))
         return codec
 
     def or_opaque_on_any_error(self, hint: Any, make: Callable[[], Codec]) -> Codec:
@@ -122,7 +119,7 @@ class Builder:
             return make()
         except TypeError, NameError, ValueError:
             self.record_codecs = known  # without those that are half built
-            if (opaque := opaque_or_none(hint, self.context.place)) is None:
+            if (opaque := opaque_or_none(hint)) is None:
                 raise
             return opaque
 
@@ -165,7 +162,7 @@ class Builder:
         """The codec of a type whose data may also have pydantic's format."""
         self.differs_at_level_8 = True
         codec_class = Object if hint is object else TwoFormats
-        return codec_class(hint, self.context.place, exact, json_codec)
+        return codec_class(hint, exact, json_codec)
 
     def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         """The function that makes a record from its fields, or None for a TypedDict."""

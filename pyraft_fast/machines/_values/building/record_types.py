@@ -13,7 +13,6 @@ from typing import Any, Final, get_args
 from pyraft_fast.machines._values import (
     constraints,
     models,
-    notices,
     pydantic_internals,
     record_classes,
     records,
@@ -79,11 +78,10 @@ def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
         infos = models.fields_of(cls)  # empty unless the class is pydantic's
         fields = []
         for field in records.list_fields(cls):
-            place = notices.place_of(cls, field.name)
             scope = (*scope_of(cls, field.name), *builder.context.scope)
             # A cycle through a record ends at its registered codec, so it needs no `Backlink` to
             # the annotations outside.
-            with builder.within(place=place, scope=scope, annotations=()):
+            with builder.within(scope=scope, annotations=()):
                 if field.name in infos:
                     inner, storage = _pydantic_field(builder, cls, field.name, infos[field.name])
                 else:

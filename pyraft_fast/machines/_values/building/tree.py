@@ -199,7 +199,7 @@ class TreeBuilder(Builder):
             if origin is not typing.Literal and not isinstance(hint, EnumMeta):
                 raise
         self.differs_at_level_8 = True
-        return Members(hint, self.context.place)
+        return Members(hint)
 
     def scalar(self, hint: Any) -> Codec:
         """The codec of a listed scalar. Raises TypeError for any other type."""
@@ -223,7 +223,7 @@ class TreeBuilder(Builder):
             else:
                 exact = ItemsCodec(list, self.build(args[0]))
         # pydantic takes some of the type variables that we have filled in for `Any`.
-        json_codec = None if self.fills_more else opaque_or_none(hint, self.context.place)
+        json_codec = None if self.fills_more else opaque_or_none(hint)
         return self.two_formats(hint, exact, json_codec)
 
     def _pydantic_class(self, hint: Any, standard: Any) -> Codec:
@@ -232,7 +232,7 @@ class TreeBuilder(Builder):
         Some only validate a `standard` type, as `EmailStr` does `str`, and are stored as that.
         """
         if standard is None:
-            return Opaque(hint, self.context.place)
+            return Opaque(hint)
         codec = Scalar(standard)
         codec.is_unknown_to_msgspec = True  # msgspec knows `standard`, but not the declared class
         # Only arguments go through validators, since a validator need not accept its own result.

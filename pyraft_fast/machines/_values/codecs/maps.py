@@ -29,7 +29,7 @@ from pyraft_fast.machines._values.codecs.base import Codec, prefix_path, unexpec
 from pyraft_fast.machines._values.codecs.containers import MERGED
 from pyraft_fast.machines._values.codecs.scalars import Scalar
 from pyraft_fast.machines._values.plain import decode, encode, from_json, to_json
-from pyraft_fast.machines._values.purpose import CALL, ENCODE, RETURN, Purpose
+from pyraft_fast.machines._values.purpose import CALL, ENCODE, Purpose, Route
 
 # The texts that `escape_null` gives one more backslash.
 NULL_LIKE: Final = re.compile(r"\\*null")
@@ -129,9 +129,9 @@ class MapCodec(Codec):
             return self._lower_call_key(key, purpose)
         # A local answer keeps its scalars as objects. A compound key may become JSON, so it is
         # lowered as for a remote caller.
-        data = self._key.lower(
-            key, RETURN if purpose.is_local and self._has_compound_keys else purpose
-        )
+        if purpose.is_local and self._has_compound_keys:
+            purpose = Purpose(Route.REMOTE, *purpose.rules)
+        data = self._key.lower(key, purpose)
         if type(data) is not str:
             return data if _is_hashable(data) else to_json(data)
         # The state has its own check, and a Redis client gets the key as it is.

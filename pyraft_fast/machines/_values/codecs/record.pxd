@@ -13,6 +13,8 @@ cdef object UNSET
 cdef class RecordCodec(RecordLowering):
     @cython.locals(bound=BoundField, fields=dict, has_given=bint)
     cdef read_regular(self, bytes head, Reader source, Purpose purpose)
+    cdef bint _has_unknown(self, data) except -1
+    cdef _loaded(self, record)
     cdef bint _reads_given(self) except -1
     @cython.locals(
         bound=BoundField, at=Py_ssize_t, items=list, entries=dict, fields=dict, known=Py_ssize_t

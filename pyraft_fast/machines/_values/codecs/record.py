@@ -3,7 +3,8 @@
 
 Data outlive the class that wrote them. So `lift` gives a missing field its default, and tolerates
 unknown fields. An instance cannot hold those, but a write must not delete them. So we hand them to
-`purpose.unknown_fields`, which puts them back when the record is lowered.
+`purpose.unknown_fields`, which puts them back when the record is lowered. Those of an answer go to
+`carried_fields`.
 
 Stored data and answers go through `read_regular` if they can, or else `lift`. An argument goes
 through `lift_argument`, which lets the class's `__post_init__` refuse it.
@@ -21,7 +22,13 @@ from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Reader
 from pyraft_fast._native._records import values_in_order
 from pyraft_fast._store.rules import EXACT_TYPES
-from pyraft_fast.machines._values import notices, record_checks, record_classes, records
+from pyraft_fast.machines._values import (
+    carried_fields,
+    loaded_attributes,
+    record_checks,
+    record_classes,
+    records,
+)
 from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Codec, prefix_path
 from pyraft_fast.machines._values.codecs.record_layout import is_required_in
 from pyraft_fast.machines._values.codecs.record_lowering import RecordLowering
@@ -38,15 +45,17 @@ class RecordCodec(RecordLowering):
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if purpose.is_argument:
-            return self.lift_argument(data, purpose)
+            return self._loaded(self.lift_argument(data, purpose))
 
         fields = self._lift_fields(data, purpose)
-        record = fields if self._rebuild is None else self._rebuild(fields)
+        record = fields if self._rebuild is None else self._loaded(self._rebuild(fields))
         if purpose.is_strict and self.post_init is not None:
             # This lets a msgspec struct's hook refuse the value, and ignores other records.
             record_checks.check_struct(record)
 
-        if purpose.unknown_fields is not None:
+        if purpose.is_answer and self._has_unknown(data):
+            carried_fields.keep(self.cls, record, self.unknown_in(data))
+        if purpose.unknown_fields is not None and not purpose.is_call:
             # `fields is data` only if the data have exactly our fields, and so no unknown ones.
             purpose.unknown_fields.lifted(
                 self, record, {} if fields is data else self.unknown_in(data)
@@ -56,6 +65,17 @@ class RecordCodec(RecordLowering):
             return self.lift_extras(record, data)
         if self._is_model and fields is not data and entry_allows(EXACT_TYPES):
             return self.lift_extras(record, data)
+        return record
+
+    def _has_unknown(self, data: Any) -> bool:
+        if self.is_array:
+            return len(data) > len(self.tag) + len(self._names)
+        return not self._known.issuperset(data)
+
+    def _loaded(self, record: Any) -> Any:
+        """Note the attributes that a record's hook has set, if any. Returns the record."""
+        if self.post_init is not None and self._may_have_attributes(record):
+            loaded_attributes.remember(self, record)
         return record
 
     def make(self, fields: dict[str, Any]) -> Any:
@@ -101,6 +121,9 @@ class RecordCodec(RecordLowering):
         # Entries that are left over are unknown fields, unless they are our own two markers.
         if len(data) > known and purpose.takes_notes and not self.takes_any_field:
             purpose.has_unknown |= len(data) > known + (TAG in entries) + (GIVEN in entries)
+            if purpose.is_call and purpose.unknown_fields is not None:  # it may refuse them
+                unknown = self.unknown_in(data if self.is_array else entries)
+                purpose.unknown_fields.lifted(self, None, unknown)
         return fields
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
@@ -182,7 +205,7 @@ class RecordCodec(RecordLowering):
             source.rewind(start)
             return None
 
-        record = fields if self._rebuild is None else self._rebuild(fields)
+        record = fields if self._rebuild is None else self._loaded(self._rebuild(fields))
         if has_given:
             set_attribute(record, FIELDS_SET, set(source.take()))
         return self.lift_extras(record, None) if self.has_more_than_fields else record
@@ -206,11 +229,13 @@ def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: P
         purpose.lacks_generated |= field.is_generated
 
     # A pass with `is_probe` only asks whether the program's factory would run. The note above is
-    # its answer, and the error stops the pass before the factory is called.
-    if is_required_in(field, purpose) or (field.is_generated and purpose.is_probe):
+    # its answer, and the error stops the pass before the factory is called. Nor may a caller make
+    # up a value, such as an id, for an answer.
+    may_not_generate = purpose.is_probe or purpose.is_answer
+    if is_required_in(field, purpose) or (field.is_generated and may_not_generate):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:
-        notices.warn_lacking(field.name)
+        carried_fields.warn_lacking(field.name)
 
     # `Stored(missing=...)` is meant for data from before the field existed. A Redis client that
     # leaves the field out is making a new record, so it gets the default if there is one.

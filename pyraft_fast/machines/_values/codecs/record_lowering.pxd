@@ -18,6 +18,7 @@ cdef class RecordLowering(RecordLayout):
     @cython.locals(items=list)
     cdef list _regular_items(self, value, Purpose purpose)
     cdef _check_whole(self, value, Purpose purpose)
+    cdef bint _may_have_attributes(self, value) except -1
     cdef bint _has_attributes(self, value) except -1
     cdef list _given(self, model)
     cdef bint _has_unset(self, model, Purpose purpose) except -1

@@ -12,6 +12,7 @@ pydantic keeps a model's extras in the attribute EXTRA, and the names of the fie
 or assigned in FIELDS_SET.
 """
 
+from contextlib import suppress
 from typing import Any
 
 from msgspec import UNSET, ValidationError
@@ -19,12 +20,12 @@ from msgspec import UNSET, ValidationError
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Writer
 from pyraft_fast._native._records import own_attribute, values_in_order
-from pyraft_fast._store.rules import EXACT_TYPES
-from pyraft_fast.machines._values import losses, models
+from pyraft_fast._store.rules import EXACT_TYPES, WHOLE_VALUES
+from pyraft_fast.machines._values import carried_fields, loaded_attributes, losses, models
 from pyraft_fast.machines._values.codecs.base import GIVEN, Codec, prefix_path
 from pyraft_fast.machines._values.codecs.record_layout import RecordLayout, is_required_in
-from pyraft_fast.machines._values.plain import descend
-from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.plain import descend, plain
+from pyraft_fast.machines._values.purpose import CALL, Purpose
 from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET
 from pyraft_fast.machines._values.undeclared_attributes import has_changed_attributes
 
@@ -67,7 +68,7 @@ class RecordLowering(RecordLayout):
             except ValidationError as error:
                 raise prefix_path(error, f".{bound.shown_name}") from None
 
-        if purpose.is_strict or purpose.is_call:
+        if purpose.is_strict or purpose.is_call or purpose.is_exact:
             self._check_whole(value, purpose)
         if self.has_more_than_fields:
             self.lower_extras(value, data, purpose)
@@ -81,6 +82,9 @@ class RecordLowering(RecordLayout):
             for key in value:
                 if key not in self._names:
                     data.setdefault(key, value[key])
+
+        if purpose.is_call and self.cls in carried_fields.CLASSES:
+            carried_fields.add_to(data, value)
 
         # A stored record must not depend on defaults, which a later release may change. A round
         # trip fills them in, or raises if a required field is absent.
@@ -137,11 +141,16 @@ class RecordLowering(RecordLayout):
 
     def _has_attributes(self, value: Any) -> bool:
         """Whether an instance may have more to lose than its fields."""
-        if self._hides_attributes or (
+        if not self._may_have_attributes(value):
+            return False
+        if entry_allows(WHOLE_VALUES) and loaded_attributes.is_untouched(value):
+            return False
+        return has_changed_attributes(value)
+
+    def _may_have_attributes(self, value: Any) -> bool:
+        return self._hides_attributes or (
             self._counts_attributes and len(own_attribute(value, "__dict__")) != len(self._names)
-        ):
-            return has_changed_attributes(value)
-        return False
+        )
 
     def check_extras(self, extras: dict[str, Any]) -> None:
         """Raise TypeError for an extra field that would be lost, or overwrite a real one."""
@@ -156,11 +165,11 @@ class RecordLowering(RecordLayout):
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         """Lower a stand-in for the declared class: a dict, a tuple, or another kind of record.
 
-        An instance of a subclass is refused, except in an answer, since it would lose its class.
+        An instance of a subclass would lose its class, so only a Redis client may be shown one.
         One of the class itself comes here only to be shown with `has_custom_output`. We pass it on
         unchanged, for the encoder to write, unless `PydanticCodec` has asked pydantic instead.
         """
-        if not purpose.is_answer and self.cls in type(value).__mro__:
+        if (purpose.is_exact or not purpose.is_answer) and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
 
@@ -175,16 +184,42 @@ class RecordLowering(RecordLayout):
             value = self._stand_ins.lower_by_name(value, purpose)
         elif self.is_array and has_positions and type(value) is not self.cls:
             value = self._stand_ins.lower_by_position(value, purpose)
+        elif is_named and self._is_completed_by_sender(purpose):
+            data = self._lower_completed(value, purpose)
+            if is_record and self._class is not dict:
+                losses.check_stand_in(given, self.cls)
+            return data
         elif is_named and self.takes_stored_names(purpose):
             value = self._stand_ins.lower_to_stored_names(value, purpose)
         elif is_named and self._sends_declared_only(value, purpose):
             value = self._stand_ins.lower_inner_records(value, purpose)
         if is_named and self._sends_declared_only(value, purpose):
-            value = self._stand_ins.without_undeclared(value)
+            value = self._stand_ins.without_undeclared(value, given, purpose)
 
         data = Codec.lower_other(self, value, purpose)
         if is_record and purpose.is_exact and self._class is not dict:
             losses.check_stand_in(given, self.cls)
+        return data
+
+    def _is_completed_by_sender(self, purpose: Purpose) -> bool:
+        """Whether a stand-in travels like an instance. As an argument, pydantic gets it raw."""
+        if purpose.is_strict or not purpose.is_exact or self.is_array:
+            return False
+        is_raw_input = purpose.is_call and models.is_validated(self.cls)
+        return not is_raw_input and entry_allows(WHOLE_VALUES)
+
+    def _lower_completed(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
+        """Lower a stand-in with our defaults, or the receiver would take our class for older."""
+        data: dict[Any, Any] = self._stand_ins.lower_to_stored_names(value, purpose)
+        if not self.takes_any_field:
+            data = self._stand_ins.without_undeclared(data, type(value), purpose)
+        lacking = [bound for bound in self._bound_fields if bound.stored_name not in data]
+        if lacking:
+            with suppress(ValidationError):  # the receiver reports invalid data
+                items = self._items_of(self.lift(plain(data), CALL))
+                for bound, item in zip(self._bound_fields, items, strict=True):
+                    if bound in lacking and item is not UNSET:
+                        data[bound.stored_name] = bound.codec.lower(item, purpose)
         return data
 
     def _sends_declared_only(self, value: Any, purpose: Purpose) -> bool:
@@ -217,10 +252,10 @@ class RecordLowering(RecordLayout):
         if self._class is dict and len(value) != len(self._bound_fields):
             return False
         items = self._items_of(value)
-        for at, bound in enumerate(self._bound_fields):  # noqa: SIM110
+        for at, bound in enumerate(self._bound_fields):
             if not bound.codec.fits(items[at]):
                 return False
-        return True
+        return not self._has_attributes(value)
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
         if not self.write_regular(self._head, value, out, purpose):
@@ -245,7 +280,7 @@ class RecordLowering(RecordLayout):
             out.put(GIVEN)
             out.put(self._given(value))
 
-        if purpose.is_strict or purpose.is_call:
+        if purpose.is_strict or purpose.is_call or purpose.is_exact:
             self._check_whole(value, purpose)
         return True
 

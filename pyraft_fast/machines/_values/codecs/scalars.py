@@ -35,7 +35,7 @@ from pyraft_fast.machines._values import (
 )
 from pyraft_fast.machines._values.codecs.base import LIST_LIKE, Codec, shaped_like
 from pyraft_fast.machines._values.plain import decode, descend, encode, plain, replace_scalars
-from pyraft_fast.machines._values.purpose import CALL, Purpose
+from pyraft_fast.machines._values.purpose import CALL, ENCODE, RETURN, Purpose
 from pyraft_fast.protocol._zoned_times import FOLDED, Real
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
@@ -50,6 +50,7 @@ CLASSES: Final = {
 }  # fmt: skip
 # The classes whose values may need a special spelling or a check, depending on the purpose.
 SPELLED: Final = (float, datetime, Decimal, time)
+PLAIN_DEPTH_MAX: Final = 32  # a deeper value takes no shortcut, since it may contain itself
 
 
 def _alternatives_of(hint: Any) -> list[Any]:
@@ -76,6 +77,32 @@ def _is_among(cls: Any, classes: tuple[type, ...]) -> bool:
         if other is cls:
             return True
     return False
+
+
+def _has_usual_zone(value: Any) -> bool:
+    """Whether a datetime has no zone, or one that we can spell."""
+    zone = value.tzinfo
+    return zone is None or type(zone) is timezone or (type(zone) is ZoneInfo and bool(zone.key))
+
+
+def _is_plain(value: Any, depth: int) -> bool:
+    """Whether a value comes back from msgpack as it is, and has at most `depth` levels."""
+    cls = type(value)
+    if cls is str or cls is int or cls is float or cls is bool or cls is bytes or value is None:
+        return True
+    if cls is datetime:
+        return value.tzinfo is UTC
+    if depth == 0 or not (cls is list or cls is dict):
+        return False
+    if cls is dict:
+        for key in value:
+            if type(key) is not str and type(key) is not int:
+                return False
+        value = value.values()
+    for item in value:  # noqa: SIM110  # a generator is slow when compiled
+        if not _is_plain(item, depth - 1):
+            return False
+    return True
 
 
 def _is_integer(value: Decimal) -> bool:
@@ -149,7 +176,7 @@ class Scalar(Codec):
             return value
         if not _is_among(cls, self._classes):
             return self._lower_undeclared(value, purpose)
-        if purpose.is_local:
+        if purpose.is_local and (cls is not datetime or _has_usual_zone(value)):
             return value
         data = self._spelled(value, purpose)
         # msgspec can read the datetimes that it encodes itself, so we check only our own spelling.
@@ -202,7 +229,7 @@ class Scalar(Codec):
         if purpose.is_strict:
             self._check_readable(value, data, purpose)
         elif purpose.is_exact:
-            self._check_argument(value, data, purpose)
+            self._check_sent(value, data, purpose)
         return plain(data) if purpose.is_local else data
 
     def _spelled(self, value: Any, purpose: Purpose) -> Any:
@@ -263,12 +290,12 @@ class Scalar(Codec):
         if purpose.is_exact:
             losses.check_converted(value, back, purpose)
 
-    def _check_argument(self, value: Any, data: Any, purpose: Purpose) -> None:
-        """Raise TypeError for an argument that would arrive changed."""
+    def _check_sent(self, value: Any, data: Any, purpose: Purpose) -> None:
+        """Raise TypeError for an argument or an answer that would arrive changed."""
         try:
-            back = self.lift(decode(encode(plain(data))), CALL)
+            back = self.lift(plain(data), CALL if purpose.is_call else RETURN)
         except (msgspec.ValidationError, OverflowError):  # fmt: skip
-            return  # the receiver refuses it, and names the parameter
+            return  # the receiver refuses it
         losses.check_converted(value, back, purpose)
 
     def fits(self, value: Any) -> bool:
@@ -278,7 +305,7 @@ class Scalar(Codec):
             return False
         cls = type(value)
         if cls is self._likeliest_class or _is_among(cls, self._classes):
-            return True
+            return cls is not datetime or _has_usual_zone(value)
         # A string of a `Literal` fits. The value of an enum's member does not, since it would come
         # back as that member.
         return cls is str and type(self._members.get(value)) is str
@@ -364,10 +391,15 @@ class Anything(Scalar):
         self._is_exact, self._keeps_tuples = is_exact, keeps_tuples
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
+        if purpose.is_local and self.fits(value):
+            return self.lower_by_class(value, ENCODE)  # a copy that keeps its times
         data = self.lower_by_class(value, purpose)
         if purpose.is_strict and type(value) is not str:
             decode(encode(data))  # raises if it is unreadable, as with a dataclass for a key
         return plain(data) if purpose.is_local else data
+
+    def fits(self, value: Any) -> bool:
+        return _is_plain(value, PLAIN_DEPTH_MAX)
 
     def lower_by_class(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value by its actual class. Sets are sorted, so that their bytes are stable."""
@@ -379,7 +411,7 @@ class Anything(Scalar):
             if self._is_exact and purpose.is_exact and cls is not bytes:
                 losses.check_untyped(value, purpose, self._keeps_tuples)
         if isinstance(value, LIST_LIKE) or isinstance(value, abc.Mapping):  # noqa: SIM101
-            return descend(self.lower_container, value, purpose)
+            return descend(getattr(self, "lower_container"), value, purpose)  # noqa: B009 - cpdef
         if cls in BUFFERS:
             return bytes(value)
         if isinstance(value, float | Decimal):

@@ -14,7 +14,7 @@ from typing import Any
 
 from msgspec import ValidationError
 
-from pyraft_fast.machines._values import losses, notices, records
+from pyraft_fast.machines._values import losses, record_classes, records
 from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Codec, prefix_path
 from pyraft_fast.machines._values.purpose import Purpose
 
@@ -82,7 +82,7 @@ class StandIns:
 
     def _check_unused(self, given: type, names: set[Any], purpose: Purpose) -> None:
         """Refuse to drop a stand-in's fields, unless a later version of its class has done so."""
-        if not notices.are_namesakes(given, self.cls):
+        if not record_classes.are_namesakes(given, self.cls):
             losses.check_undeclared(self.cls, names - {GIVEN}, purpose)
 
     def lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
@@ -133,14 +133,13 @@ class StandIns:
                 entries[field.stored_name] = codec.lower(entries[field.stored_name], purpose)
         return entries if isinstance(value, dict) else self.tag | entries
 
-    def without_undeclared(self, value: Any) -> dict[Any, Any]:
-        """Return a stand-in's entries, without those that are no fields of ours."""
+    def without_undeclared(self, value: Any, given: type, purpose: Purpose) -> dict[Any, Any]:
+        """Return a stand-in's entries, without those that are no fields of ours and may be lost."""
         entries = records.fields_in(value)
         declared = {TAG, *self.tag, *(field.stored_name for field, _ in self._fields)}
-        for name in entries.keys() - declared:
-            notices.warn_undeclared(self.cls, name, "sent")
-            del entries[name]
-        return entries
+        if purpose.is_exact:
+            self._check_unused(given, entries.keys() - declared, purpose)
+        return {name: item for name, item in entries.items() if name in declared}
 
     def with_stored_names(self, entries: dict[str, Any], is_text: bool = False) -> dict[str, Any]:
         """Translate the class's own names, which JSON or a stand-in dict may use, to stored ones.

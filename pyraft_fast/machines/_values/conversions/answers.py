@@ -6,22 +6,30 @@ There are four ways. `take` accepts the result of each, and the last three are s
     pack_reply     the same data as msgpack, a `PackedAnswer`, for a write's result in the log
     encode_reply   the stored format, as `Encoded`, for a read's remote caller with our classes
     copy           new objects, for a caller in this process. `Unshared` marks them as its own
+
+A Python caller gets the value that the command has returned, or else the command fails. `fits`
+proves that for the two shortcuts that make bytes, and the other ways check it as they lower.
 """
 
 from typing import Any
 
 import msgspec
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast._store.copies import Unshared
+from pyraft_fast._store.rules import WHOLE_VALUES
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.conversions.words import WordConversions
 from pyraft_fast.machines._values.iterators import drained
+from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.purpose import (
     ENCODE,
     HAND_OVER,
     INSPECT,
     RECEIVE,
+    REPLY,
     RETURN,
     SHOW,
     Purpose,
@@ -49,7 +57,12 @@ class AnswerConversions(WordConversions):
 
         if self.has_iterables:
             value = drained(value)
-        data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
+        if not is_typed:
+            data = self.shown(value)
+        elif entry_allows(WHOLE_VALUES):
+            data = plain.plain(self._whole_answer(value, REPLY))
+        else:
+            data = plain.plain(self.root.lower(value, RETURN))
 
         # A connection would send a plain True as `+OK`. So it becomes 1, or is wrapped in `Boolean`
         # if the caller's type could not tell that 1 from a number (`hides_bools`).
@@ -57,8 +70,6 @@ class AnswerConversions(WordConversions):
             is_exact = is_typed and has_booleans and self.traits.hides_bools
             data = plain.replace_scalars(data, bool, Boolean if is_exact else int)
 
-        if is_typed and self._is_sampled():
-            self.readback.check(value, self.take, data)
         # `as_data` keeps a connection from taking an answer like {"quit": True} for an instruction.
         return as_data(data) if type(data) is dict else data
 
@@ -77,48 +88,40 @@ class AnswerConversions(WordConversions):
         except (TypeError, ValueError, OverflowError):  # fmt: skip
             # A number may have more than 64 bits.
             return None
-        packed = PackedAnswer(out.finish())
-        if self._is_sampled():
-            self.readback.check(value, self.take, packed)
-        return packed
+        return PackedAnswer(out.finish())
 
     def encode_reply(self, value: Any) -> Encoded | None:
         """An answer as it would be stored, which is quicker to send and to read than plain data.
 
-        Returns None if the type has no records, or if the value might not come back the same.
-        Use `reply` then.
+        Returns None if the type has neither records nor parts such as `Any`, or if the value might
+        not come back the same. Use `reply` then.
         """
-        if not (self.classes and self.root.fits(value)):
+        if not ((self.classes or self.traits.hides_bools) and self.root.fits(value)):
             return None
         try:
-            encoded = Encoded(self._to_bytes(value, ENCODE))
+            return Encoded(self._to_bytes(value, ENCODE))
         except (TypeError, ValueError, OverflowError):  # fmt: skip
             # A number may have more than 64 bits.
             return None
-        if self._is_sampled():
-            self.readback.check(value, self.take, encoded)
-        return encoded
 
     def copy(self, value: Any) -> Any:
         """Copy an answer for a caller in this process. Only its immutable scalars are shared."""
         if self.has_iterables:
             value = drained(value)
-        data = self.root.lower(value, HAND_OVER)
+        data = self._whole_answer(value, HAND_OVER)
         try:
-            answer = Unshared(self.root.lift(data, RETURN))
+            return Unshared(self.root.lift(data, RETURN))
         except msgspec.ValidationError:
             return data  # `take` will raise the same error, in the caller
-        if self._is_sampled():
-            self.readback.check(value, self.take, answer)
-        return answer
 
-    def _is_sampled(self) -> bool:
-        """Whether to read the next answer back."""
-        if self.unchecked > 0:
-            self.unchecked -= 1
-            return False
-        self.unchecked = self.readback.next_gap()
-        return True
+    def _whole_answer(self, value: Any, purpose: Purpose) -> Any:
+        """Lower an answer. Raises CommandError if its caller would get another value."""
+        try:
+            return self._lower_whole(value, purpose)
+        except TypeError as error:
+            raise CommandError(
+                f"{self.where} cannot be sent as {self.title}: {explained(error)}"
+            ) from None
 
     def take(self, answer: Any) -> Any:
         """Return the value in a result of `reply`, `pack_reply`, `encode_reply` or `copy`."""

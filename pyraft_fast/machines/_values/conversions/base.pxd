@@ -6,10 +6,9 @@ cdef object decode, encode
 
 
 cdef class BaseConversions:
-    cdef public object kind, codec, traits, readback, unsent_default, unfilled_root
+    cdef public object kind, codec, where, title, traits, unsent_default, unfilled_root
     cdef public Codec root
     cdef public tuple classes
-    cdef public Py_ssize_t unchecked
     cdef public bint is_simple, has_limits, has_generated, has_enums, escapes_null
     cdef public bint has_fallbacks, has_records, has_iterables, has_open_models, takes_raw_text
     cdef bint _has_zones, _has_two_formats

@@ -3,21 +3,20 @@
 from typing import Any
 
 from pyraft_fast._native._msgpack import new_reader, new_writer
-from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.codecs.base import Codec
+from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import Purpose
-from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._values.traits import Traits
 
 
 class BaseConversions:
-    """Holds the codec of the annotation `kind`. `place` names that annotation in warnings."""
+    """Holds the codec of the annotation `kind`. `where` names that annotation in errors."""
 
-    def __init__(
-        self, kind: Any, root: Codec, traits: Traits, place: notices.Place, is_simple: bool
-    ) -> None:
+    def __init__(self, kind: Any, root: Codec, traits: Traits, where: str, is_simple: bool) -> None:
         self.kind = kind
+        self.where = where
+        self.title = title_of(kind)
         self.root = root
         self.codec = root.bare  # without its outermost constraints
         self.traits = traits
@@ -39,9 +38,6 @@ class BaseConversions:
         self.escapes_null = traits.escapes_null  # the keys None and "null" must be kept apart
         self._has_zones = traits.has_zones
         self._has_two_formats = traits.has_two_formats  # data may be in pydantic's format or ours
-
-        self.readback = ReadBack(place, traits.has_iterables)
-        self.unchecked = 0  # answers that may still pass before the next one is read back
 
     def _to_bytes(self, value: Any, purpose: Purpose) -> bytes:
         out = new_writer(encode, False)

@@ -10,12 +10,15 @@ bytes.
 
 from contextlib import suppress
 from enum import Enum
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
 from pyraft_fast._base.limits import MIB
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import storable
+from pyraft_fast._store.rules import EXACT_TYPES
 from pyraft_fast.machines._values import losses, standard_values
 from pyraft_fast.machines._values.conversions.base import BaseConversions, may_name_zone
 from pyraft_fast.machines._values.enum_fallbacks import merge_changes
@@ -63,7 +66,10 @@ class StateConversions(BaseConversions):
         except losses.HasAttributes:
             pass
         stored = self._encode_if_changed(value, before, strictly.compared(), leniently)
-        losses.check_attributes(value, getattr(self, "fetch"), stored, before)  # noqa: B009 - cpdef
+        if entry_allows(EXACT_TYPES):
+            fetch = getattr(self, "fetch")  # noqa: B009 - cpdef
+            load_before = None if before is None else partial(fetch, before)
+            losses.check_attributes(value, fetch(stored), load_before)
         return stored
 
     def _checked_simple(self, value: Any, purpose: Purpose) -> Any:

@@ -6,6 +6,7 @@ cdef object decode, natural, PackedArgument
 
 cdef class WordConversions(StateConversions):
     cpdef plain(self, value, bint has_zones=*)
+    cdef _lower_whole(self, value, Purpose purpose)
     cpdef read(self, word, bint is_typed=*)
     cpdef parse(self, word, Purpose purpose)
     cpdef data_in(self, word)

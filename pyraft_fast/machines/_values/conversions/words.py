@@ -22,12 +22,14 @@ from pyraft_fast.machines._values import losses, plain
 from pyraft_fast.machines._values.conversions.base import may_name_zone
 from pyraft_fast.machines._values.conversions.state import StateConversions
 from pyraft_fast.machines._values.iterators import drained
+from pyraft_fast.machines._values.messages import UNSENDABLE, WrongArgument, misfit
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
     ARGUMENT,
     CALL,
     CALL_WITH_OFFSETS,
     PROBE,
+    RETURN,
     SEND,
     TEXT,
     Purpose,
@@ -50,8 +52,11 @@ class WordConversions(StateConversions):
     # Sending
 
     def word(self, value: Any) -> Any:
-        """A Python caller's argument as a word. Raises TypeError like `plain`."""
-        data = self.plain(value)
+        """A Python caller's argument as a word. Raises WrongArgument."""
+        try:
+            data = self.plain(value)
+        except UNSENDABLE as error:
+            raise misfit(self.title, self.where, value, error, WrongArgument) from None
         if self.is_simple or type(data) is not str:
             return data
         # If no string is a value of this type, as with `list[int]`, the caller has written the JSON
@@ -78,18 +83,22 @@ class WordConversions(StateConversions):
             return [*DEFAULT]
         if self.has_iterables:
             value = drained(value)
+        return plain.plain(self._lower_whole(value, SEND if has_zones else CALL_WITH_OFFSETS))
+
+    def _lower_whole(self, value: Any, purpose: Purpose) -> Any:
+        """Lower an argument or an answer, and check the attributes of its records."""
         try:
-            return plain.plain(self.root.lower(value, SEND if has_zones else CALL_WITH_OFFSETS))
+            return self.root.lower(value, purpose)
         except losses.HasAttributes:
             pass
-        data = plain.plain(self.root.lower(value, SEND.compared()))
+        data = self.root.lower(value, purpose.compared())
         with suppress(msgspec.ValidationError):  # the receiver reports invalid data
-            losses.check_attributes(value, self._arrived, data, None)
+            if purpose.is_call:
+                back = self.root.lift(decode(encode(plain.plain(data))), CALL)
+            else:
+                back = self.root.lift(data, RETURN)
+            losses.check_attributes(value, back)
         return data
-
-    def _arrived(self, data: Any) -> Any:
-        """Return the value that a node will make of an argument's data."""
-        return self.root.lift(decode(encode(data)), CALL)
 
     # Reading
 

@@ -68,7 +68,7 @@ def test_earlier_levels_store_nan_in_a_key_behind_a_quote(level):
 def test_a_string_key_that_becomes_a_tuple_is_refused(way):
     mixed = dict[str | tuple[int, int], int]
     way(mixed, {"a": 1, (1, 2): 2})
-    with pytest.raises(TypeError, match="use only str as keys"):
+    with pytest.raises((TypeError, CommandError), match="use only str as keys"):
         way(mixed, {"[1,2]": 1})
 
 

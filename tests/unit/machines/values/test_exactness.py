@@ -76,7 +76,7 @@ def test_a_subclass_with_data_of_its_own_is_refused(base: type) -> None:
     value = subclass(base)(1)
     value.unit = "km"
     for way in WAYS:
-        with pytest.raises((TypeError, ValidationError)):
+        with pytest.raises((TypeError, ValidationError, CommandError)):
             way(base, value)
 
 
@@ -131,7 +131,7 @@ ANN = User(token="abc", credit=5)
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(("kind", "value"), [(Salted, Salted("a")), (ROUNDED, Weight(1.5))])
 def test_a_value_that_pydantic_would_change_is_refused(way: Any, kind: Any, value: Any) -> None:
-    with pytest.raises(TypeError, match="would come back as"):
+    with pytest.raises((TypeError, CommandError), match="would come back as"):
         way(kind, value)
 
 

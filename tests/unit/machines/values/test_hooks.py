@@ -9,6 +9,7 @@ from pydantic import BaseModel
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.arguments import ArgumentIntake
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.lookup import Lookup
@@ -36,7 +37,7 @@ class Invoice:
 
 def test_a_hook_may_leave_its_work_to_a_function() -> None:
     form = ValueType(Invoice, "test")
-    invoice = form.fetch(form.keep(Invoice([Line(10)])))
+    invoice = form.fetch(encode(Invoice([Line(10)])))
     assert (invoice.lines, invoice.total) == ([Line(20), Line(1)], 21)
     assert invoice.first is invoice.lines[0]
 

@@ -1,11 +1,11 @@
-"""A value that would lose something is refused, unless it is an answer or in an old entry."""
+"""A value that would lose something is refused, unless it is in an old entry."""
 
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
-from itertools import count
+from itertools import count, repeat
 from typing import Any, NamedTuple
 from uuid import UUID
 from zoneinfo import ZoneInfo
@@ -17,13 +17,6 @@ from pydantic_core import core_schema
 
 from pyraft_fast import Index
 from pyraft_fast.machines._refusal import refusal_of_machines
-from pyraft_fast.machines._values.readback import (
-    FIRST_VALUES,
-    SAMPLE_ITEMS_MAX,
-    SAMPLE_STRIDE,
-    ReadBack,
-)
-from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, model, replaying, sent, stored
 
@@ -129,10 +122,10 @@ def test_a_value_may_become_its_declared_type(way, kind: Any, value: Any, declar
     assert way(kind, value) == declared
 
 
-def test_an_undeclared_key_is_refused_in_the_state_and_left_out_of_an_argument() -> None:
+@pytest.mark.parametrize("way", [stored, sent])
+def test_an_undeclared_key_is_refused(way) -> None:
     with pytest.raises(TypeError, match="Seat does not declare 'is_admin'"):
-        stored(Seat, {"row": 2, "is_admin": True})
-    assert sent(Seat, {"row": 2, "is_admin": True}) == Seat(2)
+        way(Seat, {"row": 2, "is_admin": True})
 
 
 def test_a_redis_clients_number_in_any_stays_one_beside_a_decimal() -> None:
@@ -172,7 +165,7 @@ def test_an_attribute_that_is_no_field_is_refused_at_any_depth(way, kind: Any) -
 
 
 def test_a_stale_or_ever_changing_attribute_keeps_no_write_from_a_record() -> None:
-    loads = count(1)
+    loads = repeat(0)
 
     @dataclass
     class Cart:
@@ -182,7 +175,8 @@ def test_a_stale_or_ever_changing_attribute_keeps_no_write_from_a_record() -> No
             self.total, self.load = sum(self.prices), next(loads)
 
     run = Bench(machine({"t": dict[int, Cart]}))
-    run(lambda m: m.t.setdefault(1, Cart()).prices.append(5))
+    run(lambda m: m.t.update({1: Cart([5])}))
+    loads = count(1)
     run(lambda m: m.t[1].prices.append(2))
     assert run(lambda m: m.t[1].total) == 7
     run(lambda m: m.t[1].prices.clear())
@@ -281,11 +275,8 @@ class Numbers:
         return core_schema.no_info_after_validator_function(cls, handler(Iterable[int]))
 
 
-def test_an_iterator_is_reported(caplog) -> None:
+def test_an_iterator_comes_back_with_its_items() -> None:
     assert [*stored(Numbers, Numbers([1, 2]))] == [1, 2]
-    assert caplog.messages == [
-        "test: a Numbers is an iterator, which storing uses up: declare a list"
-    ]
 
 
 @pytest.mark.parametrize("kind", [Moment, datetime])
@@ -293,28 +284,3 @@ def test_an_index_that_sorts_times_as_text_is_refused(kind: Any) -> None:
     row = make_dataclass("Run", [("start", kind)])
     made = machine({"t": dict[int, row], "by_start": Index[row]}, {"by_start": Index("t", "start")})
     assert ("M.by_start would sort" in refusal_of_machines([made])) == (kind is Moment)
-
-
-@pytest.mark.parametrize("checks_all", [False, True])
-def test_production_checks_only_the_start_of_a_long_answer(caplog, monkeypatch, checks_all) -> None:
-    monkeypatch.setattr(ReadBack, "checks_all", checks_all)
-    form_of(Any).reply([1] * SAMPLE_ITEMS_MAX + [Decimal(1)], True)
-    assert len(caplog.messages) == checks_all
-
-
-@pytest.mark.parametrize("is_test", [False, True])
-def test_production_checks_a_sample_of_answers_and_a_test_cluster_everything(
-    caplog, monkeypatch, is_test
-) -> None:
-    monkeypatch.setattr(ReadBack, "checks_all", False)
-    if is_test:
-        Cluster(nodes=1).close()
-        caplog.clear()
-    form = form_of(Any)
-    for _ in range(FIRST_VALUES):
-        form.reply([1], True)
-    form.reply(Decimal(1), True)
-    assert len(caplog.messages) == is_test
-    for _ in range(SAMPLE_STRIDE):
-        form.reply(Decimal(1), True)
-    assert len(caplog.messages) == 1

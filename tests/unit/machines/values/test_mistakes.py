@@ -150,25 +150,6 @@ def test_a_stored_struct_stays_readable_when_its_check_stops_holding(frozen) -> 
     assert run(lambda m: m.t.pop(1).day) == 1
 
 
-def test_the_log_names_a_hook_that_leaves_a_stored_record_half_built(caplog) -> None:
-    today = [1]
-
-    @dataclass
-    class Sailing:
-        day: int
-
-        def __post_init__(self):
-            if self.day < today[0]:
-                raise ValueError("in the past")
-            self.refund = 5
-
-    run = Bench(machine({"t": dict[int, Sailing]}))
-    run(lambda m: m.t.update({1: Sailing(1)}))
-    today[0] = 2
-    assert run(lambda m: m.t[1].day) == 1
-    assert "hook of Sailing raised ValueError('in the past')" in caplog.text
-
-
 def test_a_list_that_all_records_would_share_is_refused() -> None:
     with pytest.raises(ConfigError, match=r"all instances share Sailing\.pax.*ClassVar"):
         ValueType(make_dataclass("Sailing", [("day", int)], namespace={"pax": []}), "a field")

@@ -72,14 +72,18 @@ SNEAKY = {"name": "eve", "homes": [{"city": "a", "x": 1}], "work": {"city": "b",
 
 @pytest.mark.parametrize("kind", [User, User | None, CheckedUser])
 def test_a_caller_sends_only_what_its_class_declares(kind):
-    assert ValueType(kind, "user").word(SNEAKY) == CLEAN
+    assert ValueType(kind, "user").word(CLEAN) == CLEAN
+    with pytest.raises(CommandError, match="Home does not declare 'x'"):
+        ValueType(kind, "user").word(SNEAKY)
 
 
 @pytest.mark.parametrize("kind", [User, CheckedUser])
 @pytest.mark.parametrize("as_word", [dict, json.dumps])
-def test_a_node_leaves_out_the_keys_that_an_earlier_client_adds(kind, as_word):
+def test_a_node_refuses_the_keys_that_an_earlier_client_adds(kind, as_word):
     with Cluster(shelf(kind), nodes=1) as cluster:
-        cluster.command("m.put@1", as_word(SNEAKY))
+        cluster.command("m.put@1", as_word(CLEAN))
+        with pytest.raises(CommandError, match=r"not \W*name.*Home does not declare 'x'"):
+            cluster.command("m.put@1", as_word(SNEAKY))
         assert stored_in(cluster) == CLEAN
 
 
@@ -103,7 +107,11 @@ def test_a_node_keeps_a_field_of_a_class_that_another_has_announced(own, other, 
     outline = Bench(shelf(other)).versions.releases.own()
     with Cluster(shelf(own), nodes=1) as cluster:
         cluster.node.machines.versions.releases.learn("2", outline)
-        cluster.command("m.put@1", sent)
+        with pytest.raises(CommandError, match="does not declare"):
+            cluster.command("m.put@1", sent)
+        with pytest.raises(TryAgain, match="only a newer release knows"):
+            cluster.send("m.put", json.dumps(kept))
+        cluster.command("m.put@1", kept)
         assert stored_in(cluster) == kept
 
 
@@ -111,8 +119,8 @@ def test_a_field_of_another_record_does_not_vouch_for_a_key():
     staff = machine({"t": dict[str, User], "staff": dict[str, account(("x", int, 0))]})
     with Cluster(shelf(User), nodes=1) as cluster:
         cluster.node.machines.versions.releases.learn("2", Bench(staff).versions.releases.own())
-        cluster.command("m.put@1", SNEAKY)
-        assert stored_in(cluster) == CLEAN
+        with pytest.raises(CommandError, match="does not declare 'x'"):
+            cluster.command("m.put@1", SNEAKY)
 
 
 def test_a_node_keeps_a_removed_field_that_an_older_caller_sends():

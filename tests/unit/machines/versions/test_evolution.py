@@ -578,14 +578,13 @@ def test_items_that_become_like_each_other_keep_their_own_unknown_fields() -> No
     assert owners(new, second) == {"a": "ann", "b": "bob"}
 
 
-@pytest.mark.parametrize("kind", [Note, Ticket])
-def test_a_key_that_no_class_declares_is_not_stored(kind: Any) -> None:
+def test_a_key_that_its_model_ignores_is_not_stored() -> None:
     def put(self: Any, value: Any) -> None:
         self.t["a"] = value
 
-    put.__annotations__ = {"value": kind}
-    with Cluster(machine({"t": dict[str, kind]}, {"put": write(put)}), nodes=1) as cluster:
-        data = {"body": "x"} if kind is Note else {"title": "x", "channel": "y", "@given": []}
+    put.__annotations__ = {"value": Ticket}
+    with Cluster(machine({"t": dict[str, Ticket]}, {"put": write(put)}), nodes=1) as cluster:
+        data = {"title": "x", "channel": "y", "@given": []}
         for name in ("m.put", "m.put@1"):
             cluster.command(name, json.dumps({**data, "extra": 1}))
             stored = cluster.leader.node.store.databases.enter("m.t").data["a"]
