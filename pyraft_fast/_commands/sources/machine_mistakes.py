@@ -151,7 +151,11 @@ class _Search:
             for kind in self._reached.classes_of(module, call.func):
                 lineage = [*self._reached.lineage(kind)]
                 yield from self._mistakes_of_factories(factories_left_to(lineage, named))
+        yield from self._mistakes_of_conversion(module, call)
 
+    def _mistakes_of_conversion(
+        self, module: SourceModule, call: ast.Call
+    ) -> Iterator[tuple[Mistake, Place]]:
         # A library builds the record in `Order.model_validate(data)` or `convert(data, Order)`.
         name = getattr(call.func, "attr", getattr(call.func, "id", ""))
         given = [*call.args, *(keyword.value for keyword in call.keywords)]
