@@ -62,7 +62,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
 }
 DRILL: Final = "has --drill, so it runs no leader tasks or timers, and hands out no jobs"
 UNCLAIMED: Final = "these machines have data, but no class in a node's program"
-UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
+UNANSWERED: Final = "does not answer; check TLS, CLIENT PAUSE, maxclients, the login and its code"
 MIXED_PROCESSORS: Final = "scripts may give different results, because the nodes' processors differ"
 OUTSIDER: Final = "belongs to another cluster, and has other data"
 STRANDED: Final = (
