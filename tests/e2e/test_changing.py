@@ -151,8 +151,8 @@ def test_the_check_the_probes_and_the_status_tell_releases_apart(wallets: list[W
     for source, status, text in (
         (GUESSED, 1, '`payer: Annotated[str, Stored(name="account")]`'),
         (FIRST.replace("release", "free"), 1, "has a timer for 'release', but this program has no"),
-        (FIRST.replace('"cents")', '"cents", unique=True)'), 0, "such as 'ann' and 'bob'"),
-        (FIRST.replace("    account: str\n", ""), 0, "holds[].account is left out"),
+        (FIRST.replace('"cents")', '"cents", unique=True)'), 1, "the items 'ann' and 'bob'"),
+        (FIRST.replace("    account: str\n", ""), 1, "holds[].account has no default"),
         (MIGRATING, 1, "wait for 'release' of version 1"),
     ):
         checked = first.check(source)

@@ -324,9 +324,9 @@ def test_a_converter_that_was_saved_since_does_not_commit(tmp_path: Path, pause:
         dev.expect("Reloading")
         dev.expect(READY)
         assert dev.call("orders.all") == "PEN"
-        assert "edited migration" not in dev.text()
+        assert "would never run" not in dev.text()
         dev.edit("old.upper()", "old.title()")
-        dev.expect("its edited migration does not run")
+        dev.expect("the edit of its converter")
 
 
 def test_an_edit_outside_a_handler_does_not_change_its_results(tmp_path: Path) -> None:
