@@ -72,7 +72,7 @@ RELEASED: Final[list[Bug]] = [
         "a machine's write may change the leader's `node.data`",
         (
             "machines._execution.executor:MachineExecutor._compute",
-            "self._begin_write(copied)",
+            "self._begin_write()",
             "pass",
         ),
         seeds=10,

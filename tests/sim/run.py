@@ -287,10 +287,10 @@ class Simulation:
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
-            if not shape.features.isdisjoint({"old counters", "old level"}):
-                is_done = world.run(world.now + HEAL_SECONDS, self.operator.has_upgraded)
-                require(is_done, "the level rises, and the logs are renamed, once all are back")
-                self.operator.check_way_back()
+            # A new cluster begins a level lower too, if its first leader has missed the founding.
+            is_done = world.run(world.now + HEAL_SECONDS, self.operator.has_upgraded)
+            require(is_done, "the level rises, and the logs are renamed, once all are back")
+            self.operator.check_way_back()
             self.neighbours.end()
             self.nemesis.is_careless = False
             if "bad calls" in shape.features:

@@ -301,6 +301,7 @@ class Server(Replica):
         self.log = made_of(
             LogSubsystem,
             _host=quiet,
+            _link=SimpleNamespace(rename_log=idle),
             _checks=self.checks,
             applier=self.applier,
             saving=self.saving,
