@@ -34,8 +34,8 @@ from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.handlers import numbers
 from pyraft_fast._commands.handlers.calls import HandlerRun
-from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.table import table_of
 from pyraft_fast._config.address import address_of, parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.optional_parts import with_optional_parts

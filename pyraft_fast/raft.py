@@ -18,8 +18,9 @@ from typing import Any
 
 from pyraft_fast import common
 from pyraft_fast._commands.handlers.databases import callers_database, database_0
-from pyraft_fast._commands.handlers.signatures import Handlers, Key, read_handler, write_handler
+from pyraft_fast._commands.handlers.signatures import Key, read_handler, write_handler
 from pyraft_fast._commands.noop import idle
+from pyraft_fast._commands.table import Handlers
 from pyraft_fast._commands.versions import version
 from pyraft_fast._config.flags import NodeParser
 from pyraft_fast._node.command_line import (

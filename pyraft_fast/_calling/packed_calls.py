@@ -14,9 +14,10 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import ARGC_MAX
 from pyraft_fast._calling.answers import decode_answer, error_line
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.envelope import split_envelope, wrap
 from pyraft_fast._commands.machine_call import REMOTE, machine_call
-from pyraft_fast._commands.spec import CommandSpec, Source
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.conversions.words import PREPARED

@@ -5,9 +5,11 @@ are keys, and whether it writes. The gate decides whether it may run now, must w
 `_server` then runs a read on one node. It puts a write into the Raft log, and every node applies
 that entry to its own copy of the data.
 
-    describing commands   spec, syntax, table, raft_spellings
+    describing commands   spec, definitions, declarations, syntax, table, raft_spellings
+    parts of a spec       documentation, admission, pacing, script_charges; others are in the
+                          modules of their subjects
     before they run       gate, growth, noop, reply_size
-    while they run        blocking, running_loop
+    while they run        variants, blocking, running_loop
     their form            envelope, machine_call
     built-in commands     data/, admin/, acl/, lua/, notifications/
     the data              data_view; the rest is in `_store`

@@ -12,11 +12,12 @@ when another handler calls it; it returns `otherwise` instead.
 """
 
 from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, Final
 
-from pyraft_fast._commands.spec import GiveBack, declared, mark
-from pyraft_fast._store.words import number
+from pyraft_fast._commands.declarations import GiveBack, declare, declared
+from pyraft_fast._store.words import Words, number
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -119,9 +120,18 @@ def anything(key: Hashable, value: object) -> int:
     return 1
 
 
+@dataclass(frozen=True, slots=True)
+class Blocking:
+    """The part of a spec that says whether the command may answer with `Wait`."""
+
+    may_wait: bool = False
+    waits_if: Callable[[Words], bool] | None = None  # which calls may, if not all
+    give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
+
+
 def may_wait[HandlerT: Own](handler: HandlerT) -> HandlerT:
     """Allow the handler to return `Wait`."""
-    mark(handler, may_wait=True)
+    declare(handler, replace(declared(handler), may_wait=True))
     return handler
 
 
@@ -132,15 +142,10 @@ def may_take[HandlerT: Own](give_back: GiveBack) -> Callable[[HandlerT], Handler
     """
 
     def decorate(handler: HandlerT) -> HandlerT:
-        mark(handler, may_wait=True, give_back=give_back)
+        declare(handler, replace(declared(handler), may_wait=True, give_back=give_back))
         return handler
 
     return decorate
-
-
-def waits(function: Callable[..., object]) -> bool:
-    """Whether this function itself is marked as one that may return `Wait`."""
-    return declared(function).is_blocking
 
 
 def timeout_of(word: object) -> float | None:

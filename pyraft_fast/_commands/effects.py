@@ -19,15 +19,15 @@ def effects_of(spec: CommandSpec, words: Words, keys: list[Hashable], result: ob
     None stands for a change that needs a new copy of the key. Deadlines are left out. `result` is
     what the handler has returned or raised.
     """
-    if spec.repeatable:
+    if spec.grouping.repeatable:
         return [(key, [spec.name, *words[1:]]) for key in keys]
     if spec.copies:  # its other keys are only read
         changed = {key for key, access in spec.keys_in(words) if access == "W"}
         return [(key, None) for key in dict.fromkeys(keys) if str(key) in changed]
-    if spec.effects is None or isinstance(result, Exception):
+    if spec.grouping.effects is None or isinstance(result, Exception):
         return [(key, None) for key in keys]
     is_empty = result is NIL_ARRAY or isinstance(result, Wait)
-    return list(spec.effects(words, keys, None if is_empty else result))
+    return list(spec.grouping.effects(words, keys, None if is_empty else result))
 
 
 def deadline_only(words: Words, keys: list[Hashable], result: object) -> Effects:

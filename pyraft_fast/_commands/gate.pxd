@@ -15,7 +15,6 @@ cdef class GatedCommand:
     cdef readonly object grows
     cdef readonly object unwrap
     cdef readonly object prepare
-    cdef readonly object prepare_if
     cdef readonly Route route
 
 

@@ -10,9 +10,10 @@ from enum import Enum
 from typing import Any, Final, Protocol, TypeAlias
 
 from pyraft_fast._base.refusals import UnknownCommand
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.envelope import is_probe, replace_inner
 from pyraft_fast._commands.groups import GroupState, SiblingNodes
-from pyraft_fast._commands.spec import CommandSpec, Source
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._native._routing import Route
 from pyraft_fast._store.words import Handler, Words, arity_error
@@ -64,17 +65,15 @@ class GatedCommand:
         self.unwrap: Callable[[Words], tuple[GatedCommand | None, Words]] | None = None
         # Checks the arguments of a write before the log, and completes them in place. It may raise.
         self.prepare: Callable[[list[Any]], None] | None = None
-        # Selects the calls that need `prepare`. Without it, all do.
-        self.prepare_if: Callable[[Words], Any] | None = None
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
     @staticmethod
-    def of(spec: CommandSpec) -> GatedCommand:
+    def of(spec: CommandSpec, words_max: int = 0) -> GatedCommand:
         """The command of a sender that runs the spec's function itself, as a script does."""
-        command = GatedCommand(spec.name, spec, spec.words_min, spec.words_max)
+        command = GatedCommand(spec.name, spec, spec.words_min, words_max or spec.words_max)
         command.write = spec.write
         command.read = spec.read
-        command.is_internal = spec.is_internal
+        command.is_internal = spec.admission.is_internal
         return command
 
 
@@ -232,7 +231,9 @@ class Gate:
             verdict = self._check_startup(self.startup, caller, command, words)
             if verdict is not None:
                 return verdict
-        if not caller.is_authenticated and (command is None or not command.spec.before_auth):
+        if not caller.is_authenticated and (
+            command is None or not command.spec.admission.before_auth
+        ):
             return caller.login_error()
         # Most commands need none of the steps, so each is called only if it could object.
         if command is None or not command.words_min <= len(words) <= command.words_max:
@@ -284,7 +285,7 @@ class Gate:
     def _check_availability(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict:
         if caller.is_queueing:  # EXEC brings each command here again
             return None
-        if command.write or command.read or command.spec.needs_data:
+        if command.write or command.read or command.spec.admission.needs_data:
             if self.closed is not None:
                 return self.closed
             if self.loading:
@@ -305,9 +306,7 @@ class Gate:
                 return verdict
         if command.prepare is None or caller.is_queueing:
             return None
-        if command.prepare_if is None or command.prepare_if(words):
-            return _prepare(command, words)
-        return None
+        return _prepare(command, words)
 
     def _check_memory(self, caller: Caller, command: GatedCommand, words: Words) -> Verdict:
         """All writes wait for eviction, since only running a script shows whether it grows."""
@@ -409,7 +408,9 @@ class Gate:
                 self.unpause()
             return False
         is_unpause = command.spec.chosen_by(words).name == "client|unpause"
-        return command.write or (self.pauses_all and not (is_unpause or command.spec.before_auth))
+        return command.write or (
+            self.pauses_all and not (is_unpause or command.spec.admission.before_auth)
+        )
 
 
 def _prepare(command: Any, words: Any) -> RaftException | None:

@@ -1,11 +1,30 @@
-"""The parts of a cluster with several groups that commands use, through `Gate.router`.
+"""How a command behaves in a cluster with several groups, and what it may use of `Gate.router`.
 
-`_server.groups` implements and documents them. It imports this package, so we cannot import it.
+`_server.groups` implements and documents both. It imports this package, so we cannot import it.
 """
 
-from typing import Protocol
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Protocol
 
+from pyraft_fast._store.words import Words
 from pyraft_fast.future import Future
+
+
+@dataclass(frozen=True, slots=True)
+class Grouping:
+    """The part of a spec that slot checks and slot moves read."""
+
+    has_slot: bool = True  # its keys decide which group runs it
+    refusal: Callable[[Words], str] | None = None  # why a call cannot run with groups, or ""
+    keyspace: str = ""  # what it does to a whole database; see `_server.groups.slot_checks`
+    repeatable: bool = False  # it uses one key, and depends only on its value and on the clocks
+    effects: Callable[[Words, list[Any], Any], Any] | None = None  # otherwise; see `effects`
+
+
+def not_in_groups(words: Words) -> str:
+    """The `refusal` of a command that never works with several groups."""
+    return f"{str(words[0]).upper()} is not allowed in cluster mode"
 
 
 class GroupState(Protocol):

@@ -8,9 +8,11 @@ must do the same on every node, so a full node begins its batches with the comma
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
-from pyraft_fast._commands.spec import SPECS, CommandSpec, mark
+from pyraft_fast._commands.declarations import declare, declared
+from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Handler, Words, option
 
@@ -23,13 +25,13 @@ def no_growth[HandlerT: Callable[..., object]](handler: HandlerT) -> HandlerT:
     @no_growth
     def do_forget(node, words): ...
     """
-    mark(handler, grows=False)
+    declare(handler, replace(declared(handler), grows=False))
     return handler
 
 
 def may_grow(spec: CommandSpec, context: object, words: Words) -> bool:
     """Whether a write may take more memory."""
-    grows = spec.grows
+    grows = spec.admission.grows
     return grows if isinstance(grows, bool) else bool(grows(context, words))
 
 

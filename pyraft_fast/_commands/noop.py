@@ -6,10 +6,12 @@ entry, no sync and no work on other nodes.
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._commands.declarations import declare, declared
 from pyraft_fast._commands.handlers.signatures import taking_words
-from pyraft_fast._commands.spec import mark
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Handler, Words
 
@@ -18,6 +20,15 @@ Own = Callable[..., Any]  # a user's handler, which takes words or has a signatu
 # An answer for a built-in write whose only effect is on this node's clients. It tells the node to
 # run the write's own handler, once, at the point where a no-op would have been answered.
 RUN_HERE: Final = sentinel("RUN_HERE")
+
+
+@dataclass(frozen=True, slots=True)
+class NoOp:
+    """The part of a spec that recognizes and answers the calls of a write that change nothing."""
+
+    answer: Handler | None = None  # as for `idle`
+    applies_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
+    words_min: int = 0  # calls with fewer words never are; cheaper to test than `applies_if`
 
 
 def idle[HandlerT: Own](answer: Own) -> Callable[[HandlerT], HandlerT]:
@@ -32,10 +43,24 @@ def idle[HandlerT: Own](answer: Own) -> Callable[[HandlerT], HandlerT]:
     """
 
     def decorate(handler: HandlerT) -> HandlerT:
-        mark(handler, noop=taking_words(answer))
+        declare(handler, replace(declared(handler), noop=taking_words(answer)))
         return handler
 
     return decorate
+
+
+def or_if_absent(handler: Handler, noop: Handler | None) -> Handler:
+    """For commands that change nothing if their first key is absent: let their handler answer.
+
+    The given `noop` is for keys that exist.
+    """
+    return partial(_answer_if_absent, handler, noop)
+
+
+def _answer_if_absent(handler: Handler, noop: Handler | None, context: Any, words: Words) -> object:
+    if context.store.is_absent(words[1]):
+        return handler(context, words)
+    return NotImplemented if noop is None else noop(context, words)
 
 
 def missing(reply: Callable[[], object]) -> Handler:

@@ -71,6 +71,11 @@ def limits_of(syntax: str) -> tuple[int, int]:
     return words_min, words_max if needed == pieces(syntax) else UNLIMITED
 
 
+def entry_limits(words_min: int, words_max: int) -> tuple[int, int]:
+    """Convert limits for a handler table, which counts arguments, and has 0 for no limit."""
+    return words_min - 1, 0 if words_max == UNLIMITED else words_max - 1
+
+
 def keys_of(syntax: str) -> Keys:
     """Find the keys in a syntax by the names of its arguments."""
     words = [piece.strip("[]") for piece in pieces(syntax)]

@@ -10,17 +10,21 @@ call them. A malformed entry is refused when it is assigned, not when a client f
 
 import inspect
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from pyraft_fast._commands.declarations import declared
 from pyraft_fast._commands.fingerprint import bare
 from pyraft_fast._commands.handlers.signatures import entry_of
-from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec, declared, spec_for
+from pyraft_fast._commands.handlers.specs import spec_for
+from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec
 from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._store.agreement import unpinned
 from pyraft_fast._store.words import Words, cited
 from pyraft_fast.errors import CommandError
 
+# To mypy, a list of functions with different signatures is no list of callables.
+type Handlers = Sequence[Any] | Mapping[str, Any]
 CALLBACKS: Final = frozenset(
     {
         "on_start",
@@ -39,6 +43,27 @@ _LOGGED: Final = frozenset("we")
 HTTP: Final = frozenset({"post", "host:"})
 ARGUMENTS_SHOWN: Final = 128  # characters of an unknown command's words in the error
 _CACHED_MAX: Final = 8192  # spellings of names kept for quick lookup
+
+
+def table_of(handlers: Handlers) -> dict[str, Any]:
+    """The table for `handlers=`. In a list, each goes by its function's name. Raises TypeError."""
+    if isinstance(handlers, Mapping):
+        return dict(handlers)
+    table = {}
+    for function in handlers:
+        if not declared(function).is_typed:
+            raise TypeError(
+                f"{function!r} is not a handler: put @raft.write_handler or @raft.read_handler "
+                "above it, and above any decorators of your own"
+            )
+        name = function.__name__.lower()
+        if name in table or name in SPECS:
+            raise TypeError(
+                f"there is already a command {name!r}: rename the function, or choose its name "
+                f"with a dict, as in handlers={{'my_{name}': {function.__name__}}}"
+            )
+        table[name] = function
+    return table
 
 
 def spec_of(name: str, entry: Any) -> CommandSpec:
@@ -217,7 +242,7 @@ class Table:
             if entry is None and "@" in low:  # a machine's command, pinned to a version
                 low = unpinned(low)
                 entry = self._find(low)
-                if entry is not None and not declared(entry[0]).machine:
+                if entry is not None and declared(entry[0]).method is None:
                     return None
             if entry is None:
                 return None

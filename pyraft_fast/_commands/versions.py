@@ -13,10 +13,11 @@ an entry for it. `raft_versions_needed` in INFO lists the versions that are stil
 """
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
+from pyraft_fast._commands.declarations import DeclaredVersion, declare, declared
 from pyraft_fast._commands.handlers.signatures import taking_words
-from pyraft_fast._commands.spec import DeclaredVersion, mark
 
 Own = Callable[..., Any]  # a user's handler
 
@@ -46,7 +47,7 @@ def version[HandlerT: Own](
         functions[old] = taking_words(function)
 
     def decorate(handler: HandlerT) -> HandlerT:
-        mark(handler, stated=DeclaredVersion(number, functions))
+        declare(handler, replace(declared(handler), stated=DeclaredVersion(number, functions)))
         return handler
 
     return decorate

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from pyraft_fast._commands.handlers.signatures import Handlers
+from pyraft_fast._commands.table import Handlers
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.arguments import own_arguments
 from pyraft_fast._node.command_line import settings_of

@@ -24,8 +24,8 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.data_view import DataView
+from pyraft_fast._commands.declarations import as_written
 from pyraft_fast._commands.sources.lazy_imports import load_lazy_imports
-from pyraft_fast._commands.spec import declared
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
@@ -323,9 +323,13 @@ class Lifecycle(DataView):
         for worker in self.worker_map.values():
             for spec in worker.table.own_specs():
                 if not spec.machine:
-                    earlier = () if spec.stated is None else spec.stated.earlier.values()
+                    earlier = (
+                        ()
+                        if spec.declaration.stated is None
+                        else spec.declaration.stated.earlier.values()
+                    )
                     functions = [spec.function, *earlier]
-                    load_lazy_imports([declared(one).adapts or one for one in functions])
+                    load_lazy_imports([as_written(one) for one in functions])
         for lineage in self.machines.versions.lineages.values():
             for release in lineage.releases.values():
                 load_lazy_imports(release.program_code())

@@ -1,7 +1,7 @@
 """Makes one method of a machine, in all of its versions, look like an ordinary command.
 
 The server knows only handlers: functions of a node and a list of words, with properties and hooks
-that `mark` attaches. A `MachineCommand` builds those for a method such as `Orders.add`. It has a
+in their declarations. A `MachineCommand` builds those for a method such as `Orders.add`. It has a
 `CommandRunner` for each version, and a `VersionSwitch` that picks the one in charge.
 
 A read goes from its handler to the switch. A caller's write uses only the handler's hooks:
@@ -17,8 +17,14 @@ The handler of a write is itself called only by code that takes it from the hand
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._commands.declarations import (
+    DeclaredVersion,
+    HandlerDeclaration,
+    MethodDeclaration,
+    Source,
+    declare,
+)
 from pyraft_fast._commands.machine_call import with_words
-from pyraft_fast._commands.spec import ADMIN, DeclaredVersion, Source, mark
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import CommandError
@@ -88,18 +94,18 @@ class MachineCommand:
         elif self._is_repair:  # its keys and values have no types of their own
             self._executor.secrets[self._name] = lambda at: at >= repairs.FIRST_ITEM_AT
 
-    def spec(self) -> list[Any]:
+    def entry(self) -> list[Any]:
         """Return the command's entry for the handler table, in pyraft's layout."""
         # The table has room for one handler, the newest. A write's earlier handlers are attached to
         # it, so that the server can take the hooks of the version in charge. A read needs only one,
         # since each of its handlers asks the switch. A class that states no version is version 1,
         # and so has no earlier ones.
-        handlers = {version: self._handler(version) for version in self._methods}
-        newest_version = max(handlers)
-        handler = handlers.pop(newest_version)
-        states_version = bool(self._lineage.newest.machine.machine_version)
-        if self._is_write and states_version:
-            mark(handler, stated=DeclaredVersion(newest_version, handlers))
+        newest_version = max(self._methods)
+        stated = None
+        if self._is_write and self._lineage.newest.machine.machine_version:
+            earlier = {old: self._handler(old) for old in self._methods if old != newest_version}
+            stated = DeclaredVersion(newest_version, earlier)
+        handler = self._handler(newest_version, stated)
 
         methods = self._methods.values()
         is_variadic = any(method.more is not None for method in methods)
@@ -127,11 +133,10 @@ class MachineCommand:
                 return True
         return False
 
-    def _handler(self, version: int) -> Handler:
+    def _handler(self, version: int, stated: DeclaredVersion | None = None) -> Handler:
         """Build one version's handler. It is a plain function, so that it can carry properties."""
         method = self._methods[version]
         runner = self.runners[version]
-        methods = self._methods.values()
         transaction = self._transaction
         switch = self._switch
         # A restricted user's handler may call these two functions without passing the gate.
@@ -150,43 +155,42 @@ class MachineCommand:
 
         handler = write if method.is_write else read
         handler.__doc__ = method.help
-
-        mark(
-            handler,
-            source=Source.MACHINE,
-            machine=self._lineage.name,
-            may_wait=any(other.waits for other in methods),
-            is_internal=any(other.is_internal for other in methods),
-        )
-        if method.is_write:
-            preparation = Preparation(
-                self._lineage, self._executor, self._methods, version, self._others
-            )
-            mark(handler, prepare=preparation.hook(), grows=method.grows)
-            if method.waits or method.is_idle:
-                mark(handler, noop=self._dry_run)
-        if self._is_repair:
-            mark(handler, acl=ADMIN, grows=repairs.may_grow)
-        self._mark_for_old_logs(handler, version)
+        declare(handler, self._declaration(version, stated))
         return handler
 
-    def _mark_for_old_logs(self, handler: Handler, version: int) -> None:
-        """Add what a node needs to replay a log in which every node ran each write.
+    def _declaration(self, version: int, stated: DeclaredVersion | None) -> HandlerDeclaration:
+        """The properties and hooks of one version's handler."""
+        lineage, method, methods = self._lineage, self._methods[version], self._methods.values()
+        grows: bool | Handler = True
+        prepare = noop = applied = None
+        if method.is_write:
+            preparation = Preparation(lineage, self._executor, self._methods, version, self._others)
+            prepare = preparation.hook()
+            grows = method.grows
+            applied = self.runners[version].write  # a log entry needs no `check_write`
+            if method.waits or method.is_idle:
+                noop = self._dry_run
 
-        `codes` gives the checksums by which such a log names the method's code. `level` is the
-        lowest at which nodes could run this class, which is 5 if it has timers, for example.
-        """
-        method = self._methods[version]
-        # `legacy` describes the class with the codecs of release 0.8, which serve levels below 9.
-        shape = self._lineage.releases[version].legacy.shape
-        mark(
-            handler,
-            level=self._lineage.old_logs.level_of(shape),
+        # A log in which every node ran each write names the method's code by its `codes`. `legacy`
+        # describes the class with the codecs of release 0.8, which serve levels below 9.
+        shape = lineage.releases[version].legacy.shape
+        return HandlerDeclaration(
+            stated=stated,
+            grows=repairs.may_grow if self._is_repair else grows,
+            noop=noop,
+            may_wait=any(other.waits for other in methods),
+            source=Source.MACHINE,
             codes=partial(shape.codes, method),
-            former_codes=partial(self._lineage.old_logs.former_codes, shape, method),
+            method=MethodDeclaration(
+                machine=lineage.name,
+                is_internal=any(other.is_internal for other in methods),
+                is_repair=self._is_repair,
+                prepare=prepare,
+                level=lineage.old_logs.level_of(shape),
+                former_codes=partial(lineage.old_logs.former_codes, shape, method),
+                applied=applied,
+            ),
         )
-        if method.is_write:  # a log entry needs no `check_write`
-            mark(handler, applied=self.runners[version].write)
 
     def _dry_run(self, node: Any, words: Words) -> Any:
         """Try a write on this node. Returns its answer, or NotImplemented if it needs the log.

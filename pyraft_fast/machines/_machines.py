@@ -188,7 +188,7 @@ class Machines:
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor, self._argument_fields)
             command.register()
-            self._node.worker.handler[name] = command.spec()
+            self._node.worker.handler[name] = command.entry()
             self._earlier_levels.add(lineage, name, command.runners)
             if name in lineage.newest.methods:
                 self.methods[name] = command.newest

@@ -33,8 +33,8 @@ from typing import Any, Final, Protocol
 from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._calling.snapshots import machines_over, read_stores
 from pyraft_fast._commands.handlers.calls import words_of
-from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.pins import mark_as_text
+from pyraft_fast._commands.table import Handlers, table_of
 from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry

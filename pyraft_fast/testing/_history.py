@@ -13,8 +13,8 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.running_loop import with_loop
-from pyraft_fast._commands.spec import Source
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, unpinned
 from pyraft_fast._store.full_checks import FULL_CHECK

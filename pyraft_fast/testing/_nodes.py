@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._base.limits import LOG_ITEMS_MAX
-from pyraft_fast._commands.spec import Source, declared
+from pyraft_fast._commands.declarations import Source, declared
 from pyraft_fast._commands.table import CALLBACKS
 from pyraft_fast._native import _entry
 from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError

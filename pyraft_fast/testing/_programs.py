@@ -8,7 +8,7 @@ of each definition, and the twin imports it from there.
 
 A handler's *entry* is its row in a node's handler table: [function, flags, fewest arguments, most
 arguments]. A decorated handler has ordinary parameters, so `adapted` wraps it in an *adapter*
-that takes words. `declared(adapter).adapts` is the original, and is None for other functions.
+that takes words. `as_written(adapter)` is the original.
 """
 
 import sys
@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMappin
 from functools import cache
 from typing import Any, NamedTuple
 
+from pyraft_fast._commands.declarations import as_written, declared
 from pyraft_fast._commands.handlers.signatures import adapted
-from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.table import CALLBACKS, checked_entry
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.machines._classes.machine import Machine
@@ -78,8 +78,8 @@ def _as_written(entry: Any) -> Any:
 
     A decorated function gets a new adapter each time that it is added, which is no real change.
     """
-    function = declared(entry[0]).adapts if isinstance(entry, list) else None
-    return function or entry
+    adapter = declared(entry[0]).adapter if isinstance(entry, list) else None
+    return entry if adapter is None else adapter.adapts
 
 
 class BuiltIn(Worker):
@@ -120,7 +120,7 @@ class ProgramCode(MutableMapping[str, Any]):
         """Where another process can import everything from. Raises NotFound."""
         machines = [location_of(kind) for kind in self.machines]
         handlers = [
-            (name, location_of(declared(function).adapts or function), flags, least, most)
+            (name, location_of(as_written(function)), flags, least, most)
             for name, (function, flags, least, most) in self._commands()
         ]
         return machines, handlers

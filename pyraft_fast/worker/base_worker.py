@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.acl import commands as acl
 from pyraft_fast._commands.acl import run_as
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin import (
     cluster,
     command,
@@ -22,7 +23,7 @@ from pyraft_fast._commands.admin import (
 )
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.data import eviction, once, pubsub
-from pyraft_fast._commands.spec import ADMIN, Commands
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._store.words import Words
 from pyraft_fast._version import VERSION
 from pyraft_fast.errors import CommandError

@@ -5,8 +5,8 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
+from pyraft_fast._commands.declarations import declared
 from pyraft_fast._commands.handlers.databases import callers_database
-from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.versions import version
 from pyraft_fast._store import rules
 from pyraft_fast.errors import TryAgain

@@ -12,8 +12,11 @@ from threading import RLock
 from types import SimpleNamespace
 from typing import Any
 
+from pyraft_fast._commands.admission import Admission
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.spec import CONNECTION, LOCAL, CommandSpec, Source
+from pyraft_fast._commands.pacing import Pacing
+from pyraft_fast._commands.spec import CONNECTION, LOCAL, CommandSpec
 from pyraft_fast._native import _entry, _resp
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connections.connection import Connection
@@ -292,12 +295,11 @@ class ScriptedNode:
             words_min=words_min,
             words_max=words_max,
             source=Source.BUILT_IN,
-            at_once=kind == "at_once",
-            before_auth=name in ("auth", "hello"),
-            estimate_words_min=2 if name == "swap" else 3,
+            admission=Admission(at_once=kind == "at_once", before_auth=name in ("auth", "hello")),
+            pacing=Pacing(estimate_words_min=2 if name == "swap" else 3),
         )
         if spec.kind == CONNECTION:
-            return BoundCommand.for_connection(spec, {name: 1})
+            return BoundCommand.for_connection(spec, spec.function, {name: 1})
         hooks = Hooks(
             noop=self.idle if name == "once" else None,
             estimate_reply=self.weigh if name in ("swap", "add") else None,

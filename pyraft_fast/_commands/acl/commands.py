@@ -11,6 +11,7 @@ from typing import Final
 
 from pyraft_fast._commands.acl.catalogue import CATEGORIES, Catalogue
 from pyraft_fast._commands.acl.configured import read_users
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.acl.redis_only import is_redis_only
 from pyraft_fast._commands.acl.refusals import tried
 from pyraft_fast._commands.acl.renames import read_renames
@@ -29,8 +30,8 @@ from pyraft_fast._commands.acl.user import (
 from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users, users_of
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import siblings_of
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._commands.raft_spellings import respelled
-from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._store.types import RedisSet
 from pyraft_fast._store.words import Reply, Words, arity_error, integer
@@ -283,7 +284,7 @@ def do_acl(node: AdminHost, words: Words) -> object:
             "HELP."
         )
     acl, function = AclAdmin(node), COMMANDS["acl"].subcommand_in(words).function
-    if not chosen.needs_data:
+    if not chosen.admission.needs_data:
         return function(acl, words)
     return _after(acl.users.catch_up(), lambda: function(acl, words), words)
 

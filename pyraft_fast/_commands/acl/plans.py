@@ -6,8 +6,9 @@ A plan can only allow a command. Otherwise the full rules decide, and supply the
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._commands.acl.permissions import BOTH
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.spec import BOTH, CommandSpec
+from pyraft_fast._commands.spec import CommandSpec
 
 PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
 
@@ -51,10 +52,16 @@ class Plan:
 
 def plan_of(user: User, spec: CommandSpec, words_min: int, words_max: int) -> Plan | None:
     """Return a plan for a command, or None if it needs the full rules."""
-    if spec.subcommands or spec.machine or spec.has_any_key or spec.find_keys or spec.channels:
+    if (
+        spec.subcommands
+        or spec.machine
+        or spec.permissions.has_any_key
+        or spec.permissions.find_keys
+        or spec.permissions.channels
+    ):
         return None
     if spec.keys.count_at or spec.keys.behind or spec.is_envelope or not user.own.may_run(spec):
         return None
-    is_clear = len(spec.accesses) == 1 and spec.access_for is None
+    is_clear = len(spec.accesses) == 1 and spec.permissions.access_for is None
     fits = user.own.fits_for(spec.accesses[0] if is_clear else BOTH)
     return Plan(spec, fits, words_min, words_max)

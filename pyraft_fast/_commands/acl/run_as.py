@@ -12,11 +12,13 @@ from functools import lru_cache
 from typing import Final
 
 from pyraft_fast._base.limits import USER_CHARS_MAX
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.acl.refusals import refused, refused_in_script
 from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
 from pyraft_fast._commands.acl.users import Users, users_of
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.growth import of_wrapped
-from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
+from pyraft_fast._commands.spec import SPECS, built_in
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, NoPerm, RaftException
@@ -29,7 +31,7 @@ WRAPPED_AT: Final = 2  # the position of the wrapped command
 def wrapper_of(name: str) -> str:
     """The command that wraps a restricted user's script, or "" if `name` runs none."""
     spec = SPECS.get(name)
-    if spec is None or not spec.runs_script or name in (AS, AS_READER):
+    if spec is None or not spec.permissions.runs_script or name in (AS, AS_READER):
         return ""
     return AS if spec.write else AS_READER
 
@@ -41,7 +43,9 @@ def signature_of(users: Users, user: User) -> str:
     if not user.signature:
         copy = User(user.name, f"{user.encode()}\nresetpass")
         for name in filter(SPECS.__contains__, users.renames):
-            for selector in () if SPECS[name].runs_script else (copy.own, *copy.selectors):
+            for selector in (
+                () if SPECS[name].permissions.runs_script else (copy.own, *copy.selectors)
+            ):
                 selector.change(f"-{name}", knows_all)
         user.signature = f"{user.name}\n{copy.encode()}"
     return user.signature
@@ -59,7 +63,7 @@ def denial_in_script(users: Users, user: User, level: int, words: Words) -> Raft
     if denial is not None:
         users.denied_to_script(user.name, denial)
         return refused_in_script(denial, user.name, level)
-    option = spec.pattern_option and spec.pattern_option(words)
+    option = spec.permissions.pattern_option and spec.permissions.pattern_option(words)
     if option and not user.may_read_all(spec, words):
         return refused(Denial(OPTION, 0, option), user.name)
     return None

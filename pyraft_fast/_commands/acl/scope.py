@@ -12,16 +12,18 @@ channels do not apply inside a handler, since its author has chosen what it call
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
 
+from pyraft_fast._commands.acl.permissions import BOTH, CHANGES, READS
 from pyraft_fast._commands.acl.user import KEY, Denial, Rules, User, key_text, knows_all
 from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.signed_names import with_signature, without_signature
-from pyraft_fast._commands.spec import BOTH, CHANGES, READS, CommandSpec, GiveBack, Source
+from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import NoPerm
@@ -39,19 +41,22 @@ class ScopeHost(Protocol):
 
 def needs_scope(spec: CommandSpec) -> bool:
     """Whether a command or subcommand may use or list names that its words do not have."""
-    return spec.lists_names or spec.source is Source.HANDLER
+    return spec.permissions.lists_names or spec.source is Source.HANDLER
 
 
 def scope_signature(user: User, spec: CommandSpec, words: Words) -> str:
     """The signature for a call that `needs_scope`, or "" if the user's rules leave nothing out."""
     sets = user.sets_for(spec, words)
-    if spec.lists_names and spec.group == "pubsub":
+    if spec.permissions.lists_names and spec.docs.group == "pubsub":
         if any(rules.channels is None for rules in sets):
             return ""
         return " ".join([user.name, *(rules.shown_channels() for rules in sets)])
-    if spec.lists_names and "info" in (spec.name, spec.alias_of):  # its details may quote any value
+    if spec.permissions.lists_names and "info" in (
+        spec.name,
+        spec.alias_of,
+    ):  # its details may quote any value
         return "" if user.may_see_all_data else user.name
-    access = READS if spec.lists_names or not (spec.write or spec.local) else BOTH
+    access = READS if spec.permissions.lists_names or not (spec.write or spec.local) else BOTH
     if any(rules.may_use_all(access) for rules in sets):
         return ""
     return " ".join([user.name, *(rules.shown_keys() for rules in sets)])
@@ -127,9 +132,9 @@ class Scope:
         return None
 
     def _reaches_other_keys(self, spec: CommandSpec, words: Words) -> bool:
-        if spec.has_any_key or spec.keyspace in ("flush", "swap"):
+        if spec.permissions.has_any_key or spec.grouping.keyspace in ("flush", "swap"):
             return True
-        option = spec.pattern_option and spec.pattern_option(words)
+        option = spec.permissions.pattern_option and spec.permissions.pattern_option(words)
         return bool(option) and not self._rules.may_use_all(READS)
 
     def refusal_of(self, command: str) -> NoPerm:
@@ -171,8 +176,9 @@ def run_checked(
     return run_in_scope(host, scope, spec.source is Source.HANDLER, function, node, words)
 
 
-def scoped(host: ScopeHost, spec: CommandSpec, signature: str) -> CommandSpec:
-    """The spec of a signed command. Its functions get the words that the client has sent."""
+def scoped(host: ScopeHost, variant: Variant, signature: str) -> Variant:
+    """The variant for a signed name. Its functions get the words that the client has sent."""
+    spec = variant.spec
     scope = Scope(signature, users_of(host.store).denied_to_handler)
 
     def run(function: Handler, node: Any, words: Words) -> object:
@@ -181,14 +187,8 @@ def scoped(host: ScopeHost, spec: CommandSpec, signature: str) -> CommandSpec:
             result.words = with_signature(result.words, signature)
         return result
 
-    return replace(
-        spec,
-        function=partial(run, spec.function),
-        noop=spec.noop and partial(run, spec.noop),
-        give_back=spec.give_back and partial(_give_back, spec.give_back),
-        is_internal=True,
+    return variant._replace(
+        function=partial(run, variant.function),
+        noop=variant.noop and partial(run, variant.noop),
+        is_signed=True,
     )
-
-
-def _give_back(give_back: GiveBack, words: Words, answer: object) -> list[list[Any]]:
-    return give_back(without_signature(words), answer)

@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import USER_CHARS_MAX
-from pyraft_fast._commands.spec import BOTH, CHANGES, READS, SPECS, CommandSpec, built_in
+from pyraft_fast._commands.acl.permissions import BOTH, CHANGES, READS
+from pyraft_fast._commands.spec import SPECS, CommandSpec, built_in
 from pyraft_fast._store.words import Words, glob, raw, text
 from pyraft_fast.errors import CommandError
 
@@ -166,20 +167,20 @@ class Rules:
         if not self.may_call(spec, words):
             return Denial(COMMAND, 0, spec.name)
         if self.keys is not None:
-            if spec.has_any_key and not self.may_use_all(BOTH):
+            if spec.permissions.has_any_key and not self.may_use_all(BOTH):
                 return Denial(KEY, 0, "*")
             for at, (key, access) in enumerate(spec.keys_in(words)):
                 if not self._may_use(key, access):
                     return Denial(KEY, at, key)
-        if self.channels is not None and spec.channels is not None:
-            for at, channel in enumerate(map(str, words[spec.channels])):
+        if self.channels is not None and spec.permissions.channels is not None:
+            for at, channel in enumerate(map(str, words[spec.permissions.channels])):
                 if not self.may_subscribe(channel, spec.name == "psubscribe"):
                     return Denial(CHANNEL, at, channel)
         return None
 
     def may_call(self, spec: CommandSpec, words: Words) -> bool:
         """Whether the rules for commands allow a call."""
-        if spec.before_auth:
+        if spec.admission.before_auth:
             return True
         if not spec.parent and len(words) > 1:
             first = f"{spec.name}|{str(words[1]).lower()}"  # a rule may allow this word alone

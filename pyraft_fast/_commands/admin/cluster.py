@@ -10,10 +10,12 @@ from typing import Any, Final
 
 from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._base.limits import SLOTS
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import NodeInfo, is_down, is_removed, split_addr
-from pyraft_fast._commands.spec import ADMIN, Commands, built_in, sub, unbound
+from pyraft_fast._commands.definitions import Commands, sub
+from pyraft_fast._commands.spec import built_in, unbound
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._store.words import (
     Words,

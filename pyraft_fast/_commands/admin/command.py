@@ -5,14 +5,15 @@ its `arguments` an array of maps. Each entry of COMMAND must be an array that st
 arity, flags and first key.
 """
 
-from dataclasses import replace
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.key_specs import key_specs, keys_and_flags
+from pyraft_fast._commands.declarations import Source
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._commands.lua.interface import is_callable_from_script
-from pyraft_fast._commands.spec import SPECS, Commands, CommandSpec, Source, sub
+from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.syntax import NO_KEYS, pieces
 from pyraft_fast._store.words import Words, glob, option
 from pyraft_fast.errors import CommandError
@@ -44,8 +45,8 @@ def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
     flags = {
         # A repair is not in @write, but our clients need the flag to send it only once.
         "write": "write" in categories or (spec.machine and spec.write),
-        "readonly": "read" in categories or (spec.runs_script and not spec.write),
-        "denyoom": "write" in categories and whole.grows is True,
+        "readonly": "read" in categories or (spec.permissions.runs_script and not spec.write),
+        "denyoom": "write" in categories and whole.admission.grows is True,
         "admin": "admin" in categories and "fast" not in categories,  # not ROLE or LASTSAVE
         "pubsub": "pubsub" in categories,
         "noscript": not is_callable_from_script(whole.name),
@@ -53,10 +54,10 @@ def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
         "loading": spec.local,
         "stale": spec.local,
         "fast": "fast" in categories,
-        "no_auth": spec.before_auth,
-        "no_mandatory_keys": spec.runs_script,
+        "no_auth": spec.admission.before_auth,
+        "no_mandatory_keys": spec.permissions.runs_script,
         # Clients ask COMMAND GETKEYS for the keys of these.
-        "movablekeys": spec.keys.count_at or spec.keys.behind or spec.find_keys,
+        "movablekeys": spec.keys.count_at or spec.keys.behind or spec.permissions.find_keys,
     }
     return [Status(flag) for flag, is_set in flags.items() if is_set]
 
@@ -113,22 +114,22 @@ def _complexity(spec: CommandSpec) -> str:
     """The growth of a command's running time. Some clients require this field."""
     if spec.subcommands:
         return "Depends on the subcommand"
-    if spec.source is not Source.BUILT_IN or spec.group == "scripting":
+    if spec.source is not Source.BUILT_IN or spec.docs.group == "scripting":
         return "Depends on the code that runs"
-    is_ordered = spec.group in ("sorted-set", "geo", "stream")
-    return spec.complexity or (_ORDERED if is_ordered else _CONSTANT)
+    is_ordered = spec.docs.group in ("sorted-set", "geo", "stream")
+    return spec.docs.complexity or (_ORDERED if is_ordered else _CONSTANT)
 
 
 def document(spec: CommandSpec) -> Map:
     """One command's value in COMMAND DOCS."""
     fields: dict[str, Any] = {
-        "summary": spec.summary,
-        "since": spec.since,
-        "group": spec.group,
+        "summary": spec.docs.summary,
+        "since": spec.docs.since,
+        "group": spec.docs.group,
         "complexity": _complexity(spec),
     }
     arguments: list[Map] = []
-    for word in pieces(spec.syntax):
+    for word in pieces(spec.docs.syntax):
         argument = _argument(word)
         if argument is not None:
             arguments.append(Map(argument))
@@ -182,7 +183,7 @@ def _getkeysandflags(node: AdminHost, words: Words) -> list[list[object]]:
     if spec.data_keys == NO_KEYS:
         raise CommandError("The command has no key arguments")
     spec.keys.of(command)  # raises for a wrong `numkeys`
-    return keys_and_flags(replace(spec, machine=""), command)
+    return keys_and_flags(spec, command)
 
 
 def _getkeys(node: AdminHost, words: Words) -> list[object]:

@@ -5,6 +5,7 @@ from copy import copy
 from typing import Any, Final
 
 from pyraft_fast._base.limits import SCRIPT_STEPS_MAX
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.parameters import (
@@ -18,7 +19,7 @@ from pyraft_fast._commands.admin.shared_settings import (
     SHARED,
     has_sentinel_clients,
 )
-from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._security.files import check_change
 from pyraft_fast._store.script_limits import BASE_STEPS, base_steps

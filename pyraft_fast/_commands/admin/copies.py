@@ -7,7 +7,7 @@ more.
 from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._store.words import OUT_OF_RANGE, Words, integer, positive
 from pyraft_fast.errors import CommandError
 

@@ -58,8 +58,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from pyraft_fast._base.limits import DOWN_MS
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._output.public_figures import SUMMARIES, public_figures
 from pyraft_fast._output.statistics import (
     CommandCounts,

@@ -1,6 +1,7 @@
 """Where a command has its keys and how it uses them, in the terms of Redis' key specifications."""
 
-from pyraft_fast._commands.spec import CHANGES, READS, CommandSpec
+from pyraft_fast._commands.acl.permissions import CHANGES, READS
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._store.types.sets import SetReply
 from pyraft_fast._store.words import Words
 from pyraft_fast.protocol.replies import Map, Status
@@ -11,14 +12,14 @@ def _flags(spec: CommandSpec, place: int, access: str) -> SetReply:
     shows = ["access"] if READS in access else []
     if CHANGES not in access:
         return SetReply(map(Status, ["RO", *shows]))
-    changes = spec.key_flags.split(", ")
+    changes = spec.permissions.key_flags.split(", ")
     mode, change = changes[min(place, len(changes) - 1)].split()
     return SetReply(map(Status, ["RW" if shows else mode, *shows, change]))
 
 
 def keys_and_flags(spec: CommandSpec, words: Words) -> list[list[object]]:
     """The reply to COMMAND GETKEYSANDFLAGS."""
-    keys = enumerate(spec.keys_in(words))
+    keys = enumerate(spec.named_keys_in(words))
     return [[key, _flags(spec, place, access)] for place, (key, access) in keys]
 
 
@@ -46,7 +47,7 @@ def key_specs(spec: CommandSpec) -> list[Map]:
         start = 4 if spec.name == "xreadgroup" else 1
         half = _search("range", lastkey=-1, keystep=1, limit=2)
         searches.append((_search("keyword", keyword="STREAMS", startfrom=start), half))
-    if spec.find_keys is not None:
+    if spec.permissions.find_keys is not None:
         access = (READS, CHANGES if "write" in spec.categories else READS)
         searches.append((_search("unknown"), _search("unknown")))
     return [

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._config.settings import NO_EVICTION
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._memory import release

@@ -2,8 +2,10 @@
 
 from typing import Final
 
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.spec import ADMIN, ALL_KEYS, Commands
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import ALL_KEYS
 from pyraft_fast._store.words import Words, option, positive, syntax_error
 from pyraft_fast.future import Future
 

@@ -8,21 +8,16 @@ import json
 from typing import Any, Final
 
 from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import last_save_seconds
 from pyraft_fast._commands.admin.redis_files import AOF_FILES, RDB_FILES, check_stale
 from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
+from pyraft_fast._commands.definitions import Commands, sub
+from pyraft_fast._commands.documentation import ALL_KEYS, INDIRECT, ITERATION
+from pyraft_fast._commands.groups import not_in_groups
 from pyraft_fast._commands.raft_spellings import WITH_DOT
-from pyraft_fast._commands.spec import (
-    ADMIN,
-    ALL_KEYS,
-    INDIRECT,
-    ITERATION,
-    SPECS,
-    Commands,
-    not_in_groups,
-    sub,
-)
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._store import rules
 from pyraft_fast._store.codes import freeze
@@ -372,8 +367,8 @@ def _help_lines() -> list[str]:
         if not name.startswith("raft.") or name == "raft.shutdown":
             continue
         word = name.removeprefix("raft.")
-        usage = f"{word.upper()} {spec.syntax}".strip()
-        summary = spec.summary[0].lower() + spec.summary[1:].removesuffix(".")
+        usage = f"{word.upper()} {spec.docs.syntax}".strip()
+        summary = spec.docs.summary[0].lower() + spec.docs.summary[1:].removesuffix(".")
         if word in WITH_DOT:
             either_way.append(f"RAFT {usage}: {summary}")
         else:

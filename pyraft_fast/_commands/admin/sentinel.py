@@ -12,10 +12,12 @@ from typing import Any, Final
 
 from pyraft_fast._base.cluster_ids import node_id
 from pyraft_fast._base.limits import DOWN_MS
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import NodeInfo, is_down, split_addr
 from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, has_sentinel_clients
-from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
+from pyraft_fast._commands.definitions import Commands, sub
+from pyraft_fast._commands.documentation import INDIRECT
 from pyraft_fast._store.words import Words, arity_error, integer, option
 from pyraft_fast.errors import CommandError, NoQuorum, RaftException
 from pyraft_fast.future import Future

@@ -3,8 +3,9 @@
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.spec import ADMIN, Commands
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.syntax import NO_KEYS
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.computed import outdate

@@ -10,8 +10,9 @@ from typing import Any, Final
 from pyraft_fast._base.limits import BULK_BYTES_MAX, MIB
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import LINEAR
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._native._bits import combine, count_bits, field_patch, find_bit, read_field
 from pyraft_fast._native._keyspace import StringView

@@ -9,21 +9,20 @@ Prices depend on replicated data only, so every node stops a script at the same 
 a price needs a new agreement level.
 """
 
-from collections.abc import Callable, Sized
+from collections.abc import Sized
 from contextlib import suppress
-from typing import Any, Final, cast
+from typing import Final, cast
 
 from pyraft_fast._base.limits import SCRIPT_STEPS_MAX
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.strings import find_string
+from pyraft_fast._commands.script_charges import Price
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context
 from pyraft_fast._store.types import Stream
 from pyraft_fast._store.words import NOVALUES, Words, integer, option, read_scan
 from pyraft_fast.errors import CommandError
-
-Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None
 
 COMMAND_STEPS_MAX: Final = SCRIPT_STEPS_MAX // 3  # one estimate alone never ends a script
 BYTES_PER_UNIT: Final = 64  # a string counts as one element for every 64 bytes

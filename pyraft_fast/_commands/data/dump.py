@@ -22,8 +22,9 @@ from pyraft_fast._commands.data.records import (
     stored_value,
 )
 from pyraft_fast._commands.data.strings import is_string, shown
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import LINEAR
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import StringView
 from pyraft_fast._native._raw_text import RawText

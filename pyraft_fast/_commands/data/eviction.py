@@ -11,8 +11,8 @@ from itertools import repeat
 from random import Random
 from typing import Final, NamedTuple
 
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._native._memory import Rng, Uses, sample
 from pyraft_fast._store.store import Context, Store
 from pyraft_fast._store.words import Words, option, syntax_error

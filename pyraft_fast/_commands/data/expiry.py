@@ -9,8 +9,8 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._commands import effects
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._store.store import Context, Store
 from pyraft_fast._store.words import (
     INT64_MAX,

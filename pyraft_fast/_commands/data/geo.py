@@ -17,8 +17,9 @@ from pyraft_fast._commands.data.zsets import (
     scores_of,
     zset_or_view,
 )
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import LOG_LINEAR
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._native._geo import (
     LATITUDE_MAX,

@@ -7,9 +7,9 @@ from typing import Any, Final, cast
 from pyraft_fast._base import event_classes
 from pyraft_fast._commands.data.expiry import TIME_UNITS
 from pyraft_fast._commands.data.hashes import hash_of
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._rdb.hashes import END_MS_MAX
 from pyraft_fast._store.store import Context, Key, Store
 from pyraft_fast._store.types import ExpiringHash
@@ -270,18 +270,17 @@ def _sets_no_lifetime(unit: str, context: Context, words: Words) -> object:
     return reply
 
 
-_EXPIRING: Final[dict[str, Any]] = {
-    "level": 4, "grows": False, "fast": True, "argument_steps": 50, "needs_key": True,
-    "events": events.Rule(_on_expire),
-}  # fmt: skip
-
-
 @COMMANDS.write(
     f"HEXPIRE key seconds {CONDITION} {FIELDS}",
     "7.4.0",
     "Sets the time to live of fields.",
     noop=partial(_sets_no_lifetime, "EX"),
-    **_EXPIRING,
+    needs_key=True,
+    level=4,
+    grows=False,
+    fast=True,
+    argument_steps=50,
+    events=events.Rule(_on_expire),
 )
 def do_hexpire(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "EX")
@@ -292,7 +291,12 @@ def do_hexpire(context: Context, words: Words) -> list[int]:
     "7.4.0",
     "Sets the time to live of fields.",
     noop=partial(_sets_no_lifetime, "PX"),
-    **_EXPIRING,
+    needs_key=True,
+    level=4,
+    grows=False,
+    fast=True,
+    argument_steps=50,
+    events=events.Rule(_on_expire),
 )
 def do_hpexpire(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "PX")
@@ -303,7 +307,12 @@ def do_hpexpire(context: Context, words: Words) -> list[int]:
     "7.4.0",
     "Sets the expiry time of fields.",
     noop=partial(_sets_no_lifetime, "EXAT"),
-    **_EXPIRING,
+    needs_key=True,
+    level=4,
+    grows=False,
+    fast=True,
+    argument_steps=50,
+    events=events.Rule(_on_expire),
 )
 def do_hexpireat(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "EXAT")
@@ -314,7 +323,12 @@ def do_hexpireat(context: Context, words: Words) -> list[int]:
     "7.4.0",
     "Sets the expiry time of fields.",
     noop=partial(_sets_no_lifetime, "PXAT"),
-    **_EXPIRING,
+    needs_key=True,
+    level=4,
+    grows=False,
+    fast=True,
+    argument_steps=50,
+    events=events.Rule(_on_expire),
 )
 def do_hpexpireat(context: Context, words: Words) -> list[int]:
     return _set_lifetimes(context.store, words, "PXAT")
@@ -364,25 +378,50 @@ def _lifetimes(store: Store, words: Words, is_date: bool, unit_ms: int) -> list[
     return reply
 
 
-_READ: Final[dict[str, Any]] = {"level": 4, "fast": True, "argument_steps": 50}
-
-
-@COMMANDS.read(f"HTTL key {FIELDS}", "7.4.0", "Returns the seconds that fields have left.", **_READ)
+@COMMANDS.read(
+    f"HTTL key {FIELDS}",
+    "7.4.0",
+    "Returns the seconds that fields have left.",
+    level=4,
+    fast=True,
+    argument_steps=50,
+)
 def do_httl(context: Context, words: Words) -> list[int]:
     return _lifetimes(context.store, words, is_date=False, unit_ms=1000)
 
 
-@COMMANDS.read(f"HPTTL key {FIELDS}", "7.4.0", "Returns the time that fields have left.", **_READ)
+@COMMANDS.read(
+    f"HPTTL key {FIELDS}",
+    "7.4.0",
+    "Returns the time that fields have left.",
+    level=4,
+    fast=True,
+    argument_steps=50,
+)
 def do_hpttl(context: Context, words: Words) -> list[int]:
     return _lifetimes(context.store, words, is_date=False, unit_ms=1)
 
 
-@COMMANDS.read(f"HEXPIRETIME key {FIELDS}", "7.4.0", "Returns when fields expire.", **_READ)
+@COMMANDS.read(
+    f"HEXPIRETIME key {FIELDS}",
+    "7.4.0",
+    "Returns when fields expire.",
+    level=4,
+    fast=True,
+    argument_steps=50,
+)
 def do_hexpiretime(context: Context, words: Words) -> list[int]:
     return _lifetimes(context.store, words, is_date=True, unit_ms=1000)
 
 
-@COMMANDS.read(f"HPEXPIRETIME key {FIELDS}", "7.4.0", "Returns when fields expire.", **_READ)
+@COMMANDS.read(
+    f"HPEXPIRETIME key {FIELDS}",
+    "7.4.0",
+    "Returns when fields expire.",
+    level=4,
+    fast=True,
+    argument_steps=50,
+)
 def do_hpexpiretime(context: Context, words: Words) -> list[int]:
     return _lifetimes(context.store, words, is_date=True, unit_ms=1)
 

@@ -12,10 +12,11 @@ from pyraft_fast._commands.data import costs, longdouble, quick_reads
 from pyraft_fast._commands.data.picks import pick_key, pick_keys
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import ITERATION
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_all, of_fields
-from pyraft_fast._commands.spec import ITERATION, Commands
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import PackedHash, StringView
 from pyraft_fast._native._raw_text import RawText

@@ -14,8 +14,8 @@ from typing import Final
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import shown
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._native._hll import (
     add,
     add_dense,

@@ -9,9 +9,11 @@ from uuid import UUID
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_key
 from pyraft_fast._commands.data.strings import find_string
+from pyraft_fast._commands.definitions import Commands, sub
+from pyraft_fast._commands.documentation import ALL_KEYS, ITERATION, LINEAR
+from pyraft_fast._commands.groups import not_in_groups
 from pyraft_fast._commands.noop import no_keys
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import ALL_KEYS, ITERATION, LINEAR, Commands, not_in_groups, sub
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._store import rules
 from pyraft_fast._store.codes import clone

@@ -21,9 +21,10 @@ from typing import Any, Final
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.data import costs, quick_reads
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import LINEAR
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved, of_ranks
-from pyraft_fast._commands.spec import LINEAR, Commands
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList, StoredList
 from pyraft_fast._native._raw_text import RawText

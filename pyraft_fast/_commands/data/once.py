@@ -36,6 +36,8 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._base.limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import INDIRECT
 from pyraft_fast._commands.envelope import (
     COMMAND_AT,
     ONCE,
@@ -49,7 +51,7 @@ from pyraft_fast._commands.envelope import (
     with_deadline,
 )
 from pyraft_fast._commands.signed_names import unsigned
-from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
+from pyraft_fast._commands.spec import SPECS, WRITE
 from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode

@@ -12,8 +12,8 @@ from pyraft_fast._commands import effects
 from pyraft_fast._commands.blocking import Wait, elements, taking, timeout_of
 from pyraft_fast._commands.data import lists
 from pyraft_fast._commands.data.lists import Pop, pop_first, pop_left, pop_right
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._store.store import Context, Key
 from pyraft_fast._store.types import RedisList, SortedSet
 from pyraft_fast._store.words import Handler, Words, integer, option, syntax_error

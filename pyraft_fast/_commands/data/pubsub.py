@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from pyraft_fast._base.limits import FORWARD_BYTES_MAX
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._commands.noop import RUN_HERE
-from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._store.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._store.store import Context

@@ -11,10 +11,11 @@ from typing import Any, Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.data import costs, quick_reads
 from pyraft_fast._commands.data.picks import pick_places
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import ITERATION, LINEAR
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_all, of_first
-from pyraft_fast._commands.spec import ITERATION, LINEAR, Commands
 from pyraft_fast._native._keyspace import PackedSet
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context

@@ -11,8 +11,9 @@ from pyraft_fast._base import event_classes
 from pyraft_fast._base.limits import COMMAND_BYTES_MAX, MIB
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import LOG_LINEAR
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._native._elements import has_only
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Store

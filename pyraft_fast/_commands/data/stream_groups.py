@@ -9,8 +9,9 @@ from pyraft_fast._commands import growth
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.stream_ids import read_any, read_end, read_id, read_start
 from pyraft_fast._commands.data.streams import shown, stream
+from pyraft_fast._commands.definitions import Commands, sub
+from pyraft_fast._commands.documentation import LINEAR
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import LINEAR, Commands, sub
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Store

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast._commands.data.streams import shown, stream
-from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Store

@@ -9,9 +9,9 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.stream_groups import consumer_of, group_of, no_group, note_attempt
 from pyraft_fast._commands.data.stream_ids import read_id
 from pyraft_fast._commands.data.streams import shown, stream
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._store import rules

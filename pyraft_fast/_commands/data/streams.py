@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from pyraft_fast._commands.data import quick_reads
 from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._rdb.streams import BLOCK_ENTRIES

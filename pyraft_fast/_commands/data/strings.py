@@ -13,10 +13,10 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import longdouble, quick_reads
 from pyraft_fast._commands.data.expiry import TIME_UNITS, deadline_of
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.noop import present
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_each_key, of_old, of_old_and_new
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.syntax import PAIRS, Keys
 from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
 from pyraft_fast._native._raw_text import RawText

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import is_string
-from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._native._bits import common_runs
 from pyraft_fast._store.store import Context

@@ -11,7 +11,8 @@ import json
 from typing import Any, Final, NoReturn
 
 from pyraft_fast._base.limits import NESTING_MAX
-from pyraft_fast._commands.spec import Commands, not_in_groups
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.groups import not_in_groups
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._store import rules

@@ -11,8 +11,9 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.sets import count_shared
 from pyraft_fast._commands.data.zrange import do_zrange
 from pyraft_fast._commands.data.zsets import zset
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import LOG_LINEAR
 from pyraft_fast._commands.notifications import events
-from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._native._ranks import Ranks
 from pyraft_fast._store.store import Context, Key, Store
 from pyraft_fast._store.types import Pairs, RedisSet, SortedSet

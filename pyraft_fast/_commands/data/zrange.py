@@ -12,9 +12,9 @@ from typing import Any, Final
 from pyraft_fast._commands.data import quick_reads
 from pyraft_fast._commands.data.lists import clip
 from pyraft_fast._commands.data.zsets import Ranked, ranks_of, zset_or_view
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_ranks
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Context, Key, Store
 from pyraft_fast._store.types import Pairs

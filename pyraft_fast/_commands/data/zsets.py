@@ -9,10 +9,11 @@ from typing import Any, Final
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_places
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.documentation import ITERATION
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_highest, of_lowest
-from pyraft_fast._commands.spec import ITERATION, Commands
 from pyraft_fast._native._keyspace import PackedSortedSet
 from pyraft_fast._native._resp import float_digits
 from pyraft_fast._store import rules

@@ -5,12 +5,13 @@ functions. So it is rolled out like any other change of code, and each `@version
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from types import FunctionType
 from typing import Any
 
 from pyraft_fast._commands.data_view import DataView
+from pyraft_fast._commands.declarations import declare, declared
 from pyraft_fast._commands.fingerprint import package
-from pyraft_fast._commands.spec import mark
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.targets import target_of
 from pyraft_fast._store.words import Handler, Words
@@ -22,13 +23,13 @@ def callers_database[HandlerT: Callable[..., Any]](handler: HandlerT) -> Handler
     That holds for the data, deadlines and inner commands of the `node` that it receives. Without
     this decorator, they use database 0. Adding it counts as a change of the handler's code.
     """
-    mark(handler, in_callers_database=True)
+    declare(handler, replace(declared(handler), in_callers_database=True))
     return handler
 
 
 def database_0[HandlerT: Callable[..., Any]](handler: HandlerT) -> HandlerT:
     """State that the handler uses database 0 for all clients. Otherwise it refuses others."""
-    mark(handler, in_callers_database=False)
+    declare(handler, replace(declared(handler), in_callers_database=False))
     return handler
 
 

@@ -4,7 +4,8 @@ A docstring can state them, and is no part of a fingerprint. So a write's layout
 agreement, and the log never goes by a node's own program.
 """
 
-from pyraft_fast._commands.spec import CommandSpec, Source
+from pyraft_fast._commands.declarations import Source
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
 from pyraft_fast._store.agreement import Agreement, HandlerVersion, KeyLayout
 
@@ -17,9 +18,9 @@ def is_data_handler(spec: CommandSpec) -> bool:
 def layout_of(spec: CommandSpec) -> KeyLayout:
     """A handler's layout. It is empty unless positions alone tell its keys."""
     keys = spec.keys
-    if not is_data_handler(spec) or keys == NO_KEYS or keys.behind or spec.find_keys:
+    if not is_data_handler(spec) or keys == NO_KEYS or keys.behind or spec.permissions.find_keys:
         return ()
-    if spec.group_refusal or spec.keyspace or not spec.has_slot:
+    if spec.grouping.refusal or spec.grouping.keyspace or not spec.grouping.has_slot:
         return ()
     return keys.first, keys.last, keys.step, keys.count_at, keys.count_step
 

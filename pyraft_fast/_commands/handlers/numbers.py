@@ -20,7 +20,7 @@ def _name_slices(spec: CommandSpec) -> list[tuple[int, int, int]]:
     """The first and last position, and the step, of each run of names; see `syntax.Keys`."""
     keys = spec.data_keys
     slices = [(keys.first, keys.last, keys.step)] if keys.step else []
-    parts = pieces(spec.syntax)
+    parts = pieces(spec.docs.syntax)
     for at, part in enumerate(parts, 1):
         if not part.isalpha():  # positions behind an option are not fixed
             break

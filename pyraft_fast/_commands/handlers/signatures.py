@@ -1,13 +1,14 @@
 """`@write_handler` and `@read_handler`, which make a table entry from a function's signature.
 
-The decorators only mark the function. So other handlers can still call it, and our other decorators
-can stand above or below them. Its entry has an *adapter*, which takes `(node, words)`.
+The decorators only add to the function's declaration. So other handlers can still call it, and our
+other decorators can stand above or below them. Its entry has an *adapter*, which takes
+`(node, words)`.
 """
 
 import inspect
 import zlib
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields, replace
+from collections.abc import Callable
+from dataclasses import replace
 from decimal import Decimal
 from enum import Enum, EnumType, Flag
 from functools import partial
@@ -26,20 +27,16 @@ from typing import (
     get_type_hints,
 )
 
+from pyraft_fast._commands.declarations import (
+    AdapterDeclaration,
+    HandlerDeclaration,
+    declare,
+    declared,
+)
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.handlers.arguments import Argument, TypedCall
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._commands.spec import (
-    READ,
-    SPECS,
-    UNDESCRIBED,
-    WRITE,
-    CommandSpec,
-    declared,
-    entry_limits,
-    mark,
-)
-from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED, Keys
+from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED, Keys, entry_limits
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast._store.words import Words
 
@@ -48,11 +45,7 @@ Key = Annotated[str, KEY_MARK]
 """A `str` that names a key. Permissions and groups go by a handler's keys."""
 
 type Function = Callable[..., Any]
-# To mypy, a list of functions with different signatures is no list of callables.
-type Handlers = Sequence[Any] | Mapping[str, Any]
 KINDS: Final = (str, bytes, bool, int, float, Decimal)
-# The fields of a spec that our other decorators set
-MARKS: Final = ("in_callers_database", "stated", "grows", "noop", "may_wait", "give_back")
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
 
@@ -67,7 +60,7 @@ def write_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     workers get it that way too. `True` and `False` are sent as OK and 0. In RESP3, those inside
     a list or dict are booleans. `with_booleans` makes them booleans everywhere.
     """
-    mark(function, kind=WRITE, is_typed=True)
+    declare(function, replace(declared(function), is_typed=True, is_write=True))
     return function
 
 
@@ -78,40 +71,19 @@ def read_handler[HandlerT: Callable[..., Any]](function: HandlerT) -> HandlerT:
     and it is undone afterwards. The function runs a second time, with copies, if it calls a command
     on a key that it has changed, or if an encoder such as msgspec refuses a long Redis list.
     """
-    mark(function, kind=READ, is_typed=True)
+    declare(function, replace(declared(function), is_typed=True, is_write=False))
     return function
-
-
-def table_of(handlers: Handlers) -> dict[str, Any]:
-    """The table for `handlers=`. In a list, each goes by its function's name. Raises TypeError."""
-    if isinstance(handlers, Mapping):
-        return dict(handlers)
-    table = {}
-    for function in handlers:
-        if not declared(function).is_typed:
-            raise TypeError(
-                f"{function!r} is not a handler: put @raft.write_handler or @raft.read_handler "
-                "above it, and above any decorators of your own"
-            )
-        name = function.__name__.lower()
-        if name in table or name in SPECS:
-            raise TypeError(
-                f"there is already a command {name!r}: rename the function, or choose its name "
-                f"with a dict, as in handlers={{'my_{name}': {function.__name__}}}"
-            )
-        table[name] = function
-    return table
 
 
 def entry_of(function: Function) -> list[Any]:
     """The table entry of a decorated function, for the arguments of all its versions."""
     adapter = adapted(function)
-    spec = declared(adapter)
-    earlier = () if spec.stated is None else spec.stated.earlier.values()
-    versions = [spec, *(declared(old) for old in earlier if declared(old).adapts)]
+    own = declared(adapter)
+    earlier = () if own.stated is None else own.stated.earlier.values()
+    versions = [found for one in (adapter, *earlier) if (found := declared(one).adapter)]
     words_min = min(version.words_min for version in versions)
     words_max = max(version.words_max for version in versions)
-    return [adapter, "we" if spec.write else "r", *entry_limits(words_min, words_max)]
+    return [adapter, "we" if own.is_write else "r", *entry_limits(words_min, words_max)]
 
 
 def adapted(function: Function) -> Function:
@@ -119,33 +91,47 @@ def adapted(function: Function) -> Function:
     own = declared(function)
     if not own.is_typed:
         return function
-    whole = _with_inner_marks(function)
-    adapter = _adapter(function, whole)
-    # These two marks are part of what nodes agree on, unless the author has stated a version.
+    whole = _with_inner_layers(function)
+    # These two are part of what nodes agree on, unless the author has stated a version.
     has_moved = bool(whole.in_callers_database) != bool(own.in_callers_database)
     if own.stated is None and (has_moved or whole.stated is not None):
-        mark(adapter, former=_adapter(function, own))
-    return adapter
+        return _adapter(function, whole, former=_adapter(function, own))
+    return _adapter(function, whole)
 
 
-def _with_inner_marks(function: Function) -> CommandSpec:
+def _with_inner_layers(function: Function) -> HandlerDeclaration:
     """What was declared about a function, also below decorators that use `functools.wraps`."""
-    spec = declared(function)
+    whole = declared(function)
 
-    def add_marks(layer: Function) -> bool:
-        nonlocal spec
+    def add(layer: Function) -> bool:
+        nonlocal whole
         inner = declared(layer)
-        if inner.name or inner.machine:  # a command of its own, which this one only calls
+        if inner.built_in or inner.method:  # a command of its own, which this one only calls
             return True
-        unset = [name for name in MARKS if getattr(spec, name) is getattr(UNDESCRIBED, name)]
-        spec = replace(spec, **{name: getattr(inner, name) for name in unset})
+        whole = _merged(whole, inner)
         return False
 
-    add_marks(inspect.unwrap(function, stop=add_marks))
-    return spec
+    add(inspect.unwrap(function, stop=add))
+    return whole
 
 
-def _adapter(function: Function, spec: CommandSpec) -> Function:
+def _merged(outer: HandlerDeclaration, inner: HandlerDeclaration) -> HandlerDeclaration:
+    """Take from the inner layer whatever the outer one leaves open."""
+    database = outer.in_callers_database
+    return replace(
+        outer,
+        in_callers_database=inner.in_callers_database if database is None else database,
+        stated=outer.stated or inner.stated,
+        grows=outer.grows and inner.grows,
+        noop=outer.noop or inner.noop,
+        may_wait=outer.may_wait or inner.may_wait,
+        give_back=outer.give_back or inner.give_back,
+    )
+
+
+def _adapter(
+    function: Function, own: HandlerDeclaration, former: Function | None = None
+) -> Function:
     signature = HandlerSignature(function)
     run = TypedCall(function, signature.fixed, signature.more, signature.least).run
 
@@ -154,17 +140,16 @@ def _adapter(function: Function, spec: CommandSpec) -> Function:
 
     adapter.__name__ = function.__name__
     adapter.__doc__ = function.__doc__
-    mark(adapter, **{field.name: getattr(spec, field.name) for field in fields(spec)})
-    mark(
-        adapter,
-        is_typed=False,
+    described = AdapterDeclaration(
         adapts=function,
         words_min=1 + signature.least,
         words_max=1 + len(signature.fixed) if signature.more is None else UNLIMITED,
         keys=signature.keys(),
         syntax=" ".join(signature.syntax),
-        codes=partial(_codes, function, signature.checksum()),
+        former=former,
     )
+    codes = partial(_codes, function, signature.checksum())
+    declare(adapter, replace(own, is_typed=False, adapter=described, codes=codes))
     return adapter
 
 

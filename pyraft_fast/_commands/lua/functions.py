@@ -11,8 +11,8 @@ from pyraft_fast._base.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._base.refusals import CompileError
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._commands.lua.scripts import arguments_of, run
-from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._rdb.payload import dump_libraries, refuse_unlisted
 from pyraft_fast._store import rules
 from pyraft_fast._store.libraries import Function, Libraries, Library

@@ -3,9 +3,9 @@
 import copy
 import functools
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any, Final
 
+from pyraft_fast._commands.acl.permissions import CommandPermissions
 from pyraft_fast._commands.acl.run_as import may_call
 from pyraft_fast._commands.acl.scope import Scope, run_in_scope, scope_signature
 from pyraft_fast._commands.acl.user import User
@@ -20,13 +20,14 @@ from pyraft_fast._commands.data.costs import (
     size_of,
 )
 from pyraft_fast._commands.data.data_commands import MODULES
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.gate import GatedCommand, out_of_memory
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.lua.caller import UNKNOWN, ScriptCaller
 from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast._commands.notifications.observing import with_events, with_uses
-from pyraft_fast._commands.spec import READ, CommandSpec, Source, level_of
+from pyraft_fast._commands.spec import READ, CommandSpec, level_of
 from pyraft_fast._commands.syntax import NO_KEYS, ONE_KEY, UNLIMITED, Keys
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._runtime.compiled import mypyc_attr
@@ -43,7 +44,12 @@ from pyraft_fast.protocol.replies import Status
 _WRITER: Final = ScriptCaller(may_write=True)
 _READER: Final = ScriptCaller(may_write=False)
 # It tells a handler's scope where the key is.
-_USAGE: Final = CommandSpec("memory|usage", source=Source.BUILT_IN, keys=Keys(2, 2, 1), access="")
+_USAGE: Final = CommandSpec(
+    "memory|usage",
+    source=Source.BUILT_IN,
+    keys=Keys(2, 2, 1),
+    permissions=CommandPermissions(access=""),
+)
 _EXACT_INT_MAX: Final = 2**53  # in a Lua number
 # Which word of a command is an offset in the string at its key.
 OFFSET_PLACES: Final = {
@@ -113,7 +119,7 @@ class ScriptRun(ReplyJournal):
     def _check_memory(self, command: ScriptCommand, words: list[str]) -> None:
         if may_grow(command.spec, self._context, words):
             raise out_of_memory()
-        if command.spec.group != "pubsub":
+        if command.spec.docs.group != "pubsub":
             self.is_out_of_memory = False  # a later refusal would leave its work half done
 
     def _check_permission(self, command: ScriptCommand, words: list[str]) -> None:
@@ -190,7 +196,7 @@ class ScriptRun(ReplyJournal):
         function = command.function
         if command.pages and self._may_write:
             function = self._scan
-        if self._user is not None and command.spec.lists_names:
+        if self._user is not None and command.spec.permissions.lists_names:
             function = self._in_scope_of(self._user, command.spec, words, function)
         if self._has_subscribers:
             function = with_events(self._store.changes, command.spec, function)
@@ -265,83 +271,87 @@ def _publish(handler: Handler) -> Handler:
     return publish
 
 
-def _at_once(spec: CommandSpec, blocks: Callable[[Words], bool]) -> CommandSpec:
-    """The same command, but it refuses its BLOCK option at older levels."""
+def _at_once(spec: CommandSpec, blocks: Callable[[Words], bool]) -> Handler:
+    """The command's function, but it refuses its BLOCK option at older levels."""
 
     def run(context: Context, words: Words) -> object:
         if blocks(words) and not context.store.allows(rules.SCRIPTED_WAITS):
             raise CommandError(f"{words[0]} command is not allowed with BLOCK option from scripts")
         return spec.function(context, words)
 
-    return replace(spec, function=run)
+    return run
 
 
-def _callable() -> list[CommandSpec]:
+def _callable() -> list[ScriptCommand]:
     """The commands that scripts may call. Some differ from those of clients."""
-    data = [spec for module in MODULES for spec in module.COMMANDS.values()]
-    return [
-        *[spec for spec in data if not spec.is_blocking],
-        *[
-            replace(spec, level=rules.SCRIPTED_WAITS)
-            for spec in data
-            if spec.is_blocking and spec.waits_if is None
-        ],
-        *[_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None],
+    commands = []
+    for spec in [spec for module in MODULES for spec in module.COMMANDS.values()]:
+        if spec.blocking.waits_if is not None:
+            commands.append(ScriptCommand(spec, _at_once(spec, spec.blocking.waits_if), spec.level))
+        else:
+            level = rules.SCRIPTED_WAITS if spec.is_blocking else spec.level
+            commands.append(ScriptCommand(spec, spec.function, level))
+    for spec in pubsub.COMMANDS.values():
+        if spec.write:
+            commands.append(ScriptCommand(spec, _publish(spec.function), spec.level))
+    own = [
         CommandSpec("ping", _do_ping, READ, 1, 2),
         CommandSpec("echo", lambda _, words: words[1], READ, 2, 2),
         CommandSpec("memory", memory_usage, READ, 2, level=3, subcommands={"usage": _USAGE}),
         CommandSpec("time", _do_time, READ),
         CommandSpec("select", lambda _, words: Status("OK"), READ, 2, 2),  # see `ScriptRun`
-        *[
-            replace(spec, function=_publish(spec.function))
-            for spec in pubsub.COMMANDS.values()
-            if spec.write
-        ],
     ]
+    return commands + [ScriptCommand(spec, spec.function, spec.level) for spec in own]
 
 
 class ScriptCommand:
     """The fields of a spec that every `redis.call` reads, in a form that mypyc compiles."""
 
-    def __init__(self, spec: CommandSpec) -> None:
-        self.spec, self.name, self.level = spec, spec.name, spec.level
-        self.function: Handler = spec.function
+    def __init__(self, spec: CommandSpec, function: Handler, level: int) -> None:
+        """`function` runs the command in a script, which may call it from `level` on."""
+        self.spec, self.name, self.level = spec, spec.name, level
+        self.function: Handler = function
         # A script can store an error's text, so those of DBSIZE and RANDOMKEY must not change.
-        checked = spec if spec.words_max > 1 else replace(spec, words_max=UNLIMITED)
-        self.gated: Any = GatedCommand.of(checked)
+        words_max = spec.words_max if spec.words_max > 1 else UNLIMITED
+        self.gated: Any = GatedCommand.of(spec, words_max)
         self.is_write: bool = spec.write
 
-        self.steps = GROUP_STEPS.get(spec.group, 0)
-        self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
-        self.is_bounded = bool(spec.argument_steps) or spec.price in BOUNDED_PRICES
-        self.pads, self.pages = spec.pads, spec.pages
+        charges, find_keys = spec.charges, spec.permissions.find_keys
+        self.steps = GROUP_STEPS.get(spec.docs.group, 0)
+        steps = charges.argument_steps
+        self.price = each_argument(steps) if steps else charges.price
+        self.is_bounded = bool(steps) or charges.price in BOUNDED_PRICES
+        self.pads, self.pages = charges.pads, charges.pages
         self.edits_at_match = spec.name in ("lrem", "linsert")
         self.offset_place = OFFSET_PLACES.get(spec.name, 0)
         self.selects = spec.name == "select"
 
-        self.changes_data: bool = self.is_write and spec.group != "pubsub"
-        self.has_keys = spec.data_keys != NO_KEYS or spec.find_keys is not None
-        self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None
-        self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and spec.find_keys is None
-        self.reads_unnamed_keys = bool(spec.has_any_key or spec.pattern_option)
+        self.changes_data: bool = self.is_write and spec.docs.group != "pubsub"
+        self.has_keys = spec.data_keys != NO_KEYS or find_keys is not None
+        self.has_one_key = spec.data_keys == ONE_KEY and find_keys is None
+        self.has_only_keys = spec.data_keys == Keys(1, -1, 1) and find_keys is None
+        self.reads_unnamed_keys = bool(
+            spec.permissions.has_any_key or spec.permissions.pattern_option
+        )
         self.may_create: bool = self.changes_data and spec.name not in ("del", "unlink")
-        self.returns_elements: bool = spec.group in ("list", "hash") and spec.name != "hincrby"
-        self.may_convert: bool = self.is_write and spec.group in ("list", "hash")
-        self.lists_keys = spec.keyspace in ("list", "page")
+        self.returns_elements: bool = spec.docs.group in ("list", "hash") and spec.name != "hincrby"
+        self.may_convert: bool = self.is_write and spec.docs.group in ("list", "hash")
+        self.lists_keys = spec.grouping.keyspace in ("list", "page")
         self.moves_keys = spec.name in ("rename", "renamenx", "move", "copy", "swapdb")
         self.is_outcome = self.selects or spec.write  # it decides what the script changes
 
     def keys_in(self, words: list[str]) -> list[str]:
         """The keys that a call names. If its arguments are invalid, the handler reports that."""
+        find_keys = self.spec.permissions.find_keys
         try:
-            if self.spec.find_keys is None:
+            if find_keys is None:
                 return self.spec.keys.of(words)
-            return [key for key, _ in self.spec.find_keys(words)]
+            return [key for key, _ in find_keys(words)]
         except CommandError:
             return []
 
 
-SCRIPT_COMMANDS: Final = {spec.name: ScriptCommand(spec) for spec in _callable()}
+SCRIPT_COMMANDS: Final = {command.name: command for command in _callable()}
 SCRIPT_COMMANDS.update(
     {name.upper(): command for name, command in SCRIPT_COMMANDS.items()}
 )  # as most scripts write them

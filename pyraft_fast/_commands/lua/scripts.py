@@ -11,11 +11,11 @@ from typing import Final
 
 from pyraft_fast._base.limits import MIB, SCRIPTS_BYTES_MAX
 from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._commands.gate import out_of_memory
 from pyraft_fast._commands.lua.budgeted_run import BudgetedRun
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.lua.script_run import ScriptRun
-from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
 from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
 from pyraft_fast._output.loggers import get_logger

@@ -46,7 +46,7 @@ class KeyDiff:
     def __init__(self, spec: CommandSpec, store: Database, words: Words) -> None:
         data = store.data
         self.spec = spec
-        self.kind = _KINDS.get(spec.group, GENERIC)
+        self.kind = _KINDS.get(spec.docs.group, GENERIC)
         self.store = store
         self.words: Words = words
         self.was = {  # any word may be a key

@@ -32,8 +32,14 @@ def observed_write(observers: KeyObservers, spec: CommandSpec, function: Handler
     if spec.is_built_in and spec.keys == ONE_KEY and spec.name != "move":
         function = observers.noting(function, changes_in_place)
     else:
-        function = observers.noting_everywhere(function, changes_in_place, spec.keyspace == "swap")
-    return partial(observers.tracking.run_script, function) if spec.runs_script else function
+        function = observers.noting_everywhere(
+            function, changes_in_place, spec.grouping.keyspace == "swap"
+        )
+    return (
+        partial(observers.tracking.run_script, function)
+        if spec.permissions.runs_script
+        else function
+    )
 
 
 def observed_read(observers: KeyObservers, spec: CommandSpec, function: Handler) -> Handler:
@@ -43,7 +49,7 @@ def observed_read(observers: KeyObservers, spec: CommandSpec, function: Handler)
 
 def with_uses(observers: KeyObservers, spec: CommandSpec, function: Handler) -> Handler:
     """Wrap a command so that eviction learns of the keys that it uses."""
-    if observers.uses is None or not spec.is_use:
+    if observers.uses is None or not spec.permissions.is_use:
         return function
     is_known = spec.is_built_in or spec.keys != NO_KEYS
     keys = spec.keys if is_known else ONE_KEY  # a guess for a program's commands

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from pyraft_fast._commands.declarations import Source, as_written
 from pyraft_fast._commands.sources.aliases import Aliases
 from pyraft_fast._commands.sources.calls import CALLABLES, Reached
 from pyraft_fast._commands.sources.exact_types import exact_type_tests
@@ -21,7 +22,7 @@ from pyraft_fast._commands.sources.modules import Place, SourceModule
 from pyraft_fast._commands.sources.names import Names
 from pyraft_fast._commands.sources.overrules import COMMENT, is_overruled
 from pyraft_fast._commands.sources.unbound_methods import unbound_methods
-from pyraft_fast._commands.spec import CommandSpec, Source, declared
+from pyraft_fast._commands.spec import CommandSpec
 
 SHOWN_MAX: Final = 10  # mistakes in one message
 CODE_CHARS_MAX: Final = 60
@@ -112,7 +113,7 @@ def refusal_of(specs: list[CommandSpec]) -> str:
     for spec in specs:
         if spec.source is not Source.HANDLER:
             continue
-        handler = declared(spec.function).adapts or spec.function
+        handler = as_written(spec.function)
         if spec.write:
             of_writes += [f"write handler {spec.name!r} {text}" for text in mistakes_in(handler)]
         else:

@@ -15,6 +15,7 @@ from itertools import chain
 from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.declarations import Source, as_written
 from pyraft_fast._commands.fingerprint import (
     bare,
     definitions,
@@ -27,7 +28,7 @@ from pyraft_fast._commands.sources.dependencies import ALL_FILES, Dependencies, 
 from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule
 from pyraft_fast._commands.sources.names import LOADED_EARLY, Names, names_of
 from pyraft_fast._commands.sources.spelling import spell
-from pyraft_fast._commands.spec import CommandSpec, Source, declared
+from pyraft_fast._commands.spec import CommandSpec
 
 LAYERS_MAX: Final = 100  # wrappers and enclosed functions of one handler
 # These change a list. The module's own name stands for a use such as `getattr(heapq, name)`.
@@ -109,9 +110,9 @@ def uses_heapq(spec: CommandSpec) -> bool:
     """
     if spec.source is not Source.HANDLER:
         return False
-    earlier = () if spec.stated is None else spec.stated.earlier.values()
-    for function in filter(None, [spec.function, spec.noop, *earlier]):
-        used = _outside_names(declared(function).adapts or function)
+    earlier = () if spec.declaration.stated is None else spec.declaration.stated.earlier.values()
+    for function in filter(None, [spec.function, spec.no_op.answer, *earlier]):
+        used = _outside_names(as_written(function))
         if used is None or not HEAPQ_NAMES.isdisjoint(used):
             return True
     return False

@@ -1,6 +1,5 @@
 """Commands that came into the log before their level did, because its agreement lost a race."""
 
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NoReturn
 
@@ -11,9 +10,11 @@ from pyraft_fast._commands.admin.raft_control import do_upgrade
 from pyraft_fast._commands.admin.shared_settings import do_share
 from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.envelope import inner_name
-from pyraft_fast._commands.spec import WRITE, CommandSpec, Source
+from pyraft_fast._commands.spec import WRITE
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._legacy import rules
 from pyraft_fast._store.agreement import Agreement, HandlerVersion, unpinned
 from pyraft_fast._store.entries import do_repair
@@ -31,34 +32,34 @@ FIRST_LEVELS: Final[list[tuple[Any, int]]] = [
 ]
 
 
-def as_bound_at(spec: CommandSpec, level: int) -> CommandSpec:
+def as_bound_at(variant: Variant, level: int) -> Variant:
     """Up to level 7, a wrapper of a built-in handler runs without the checks of a program's."""
-    if spec.is_wrapper and level < CHECKED_WRAPPERS:
-        return replace(spec, source=Source.BUILT_IN)
-    return spec
+    if variant.spec.is_wrapper and level < CHECKED_WRAPPERS:
+        return variant.treated_as(source=Source.BUILT_IN)
+    return variant
 
 
-def as_replayed(spec: CommandSpec, level: int, target: int, name: str) -> CommandSpec:
-    """The spec at a level of a command that the log has under this name."""
-    spec = as_bound_at(spec, level)
-    function = spec.function
+def as_replayed(variant: Variant, level: int, target: int, name: str) -> Variant:
+    """The variant that a level ran for a command that the log has under this name."""
+    variant = as_bound_at(variant, level)
+    spec, function = variant.spec, variant.function
     if level < rules.MACHINE_CATALOG and spec.name != name.lower():  # digests cover the name
-        spec = replace(spec, name=name.lower())
+        variant = variant.treated_as(name=name.lower())
     if database_of(target) and level < rules.AGREEMENTS:
-        return replace(spec, function=_refuse, applied=None)
+        return variant._replace(function=_refuse, applied=None)
     if target == SYSTEM_TARGET and name.startswith(MIGRATE) and level < COMPUTED_WRITES:
-        return replace(spec, source=Source.MACHINE)  # every node runs the program's code
+        return variant.treated_as(source=Source.MACHINE)  # every node runs the program's code
     if any(function is handler and level < first for handler, first in FIRST_LEVELS):
-        return replace(spec, function=_refuse)
+        return variant.running(_refuse)
     if function is do_upgrade:  # releases up to 0.12 have logged it
-        return replace(spec, function=_report_level, kind=WRITE, grows=False)
+        return variant.running(_report_level).treated_as(kind=WRITE)
     if function is do_once and level < rules.MACHINE_CATALOG:
-        return replace(spec, function=_once_without_pins)
+        return variant.running(_once_without_pins)
     if function is do_as and level < rules.CARRIED_RULES:
-        return replace(spec, function=_as_known_user)
-    if spec.name == GROUP_ENTRY and spec.is_built_in and level < rules.GROUP_END:
-        return replace(spec, function=partial(_group_entry, function))
-    return spec
+        return variant.running(_as_known_user)
+    if variant.spec.name == GROUP_ENTRY and variant.spec.is_built_in and level < rules.GROUP_END:
+        return variant.running(partial(_group_entry, function))
+    return variant
 
 
 def early_pin(agreement: Agreement, called: str) -> RaftException:

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Mapping
 from typing import NoReturn
 
-from pyraft_fast._commands.spec import Source, mark
+from pyraft_fast._commands.declarations import STAND_IN, declare
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.commands.entries import early_pin
 from pyraft_fast._server.upgrades.chooser import Chooser
@@ -63,7 +63,7 @@ class ReplayingChooser(Chooser):
         def refused(node: object, words: Words) -> NoReturn:
             raise early_pin(agreement, low)
 
-        mark(refused, source=Source.BUILT_IN)
+        declare(refused, STAND_IN)
         return refused
 
 

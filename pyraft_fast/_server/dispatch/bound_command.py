@@ -8,10 +8,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.fingerprint import is_own_exception, mark_intended
 from pyraft_fast._commands.gate import GatedCommand
-from pyraft_fast._commands.spec import UNDESCRIBED, CommandSpec, Source
+from pyraft_fast._commands.spec import UNDESCRIBED, CommandSpec
 from pyraft_fast._commands.syntax import UNLIMITED
 from pyraft_fast._native._keyspace import DigestedCommand
 from pyraft_fast._native._routing import Route
@@ -46,7 +47,6 @@ class Hooks(NamedTuple):
     estimate_reply: Callable[[Any, Any], int] | None = None
     noop: Handler | None = None
     prepare: Callable[[list[Any]], None] | None = None
-    prepare_if: Callable[[Words], Any] | None = None
     grows: Callable[[Words], bool] | None = None
     unwrap: Callable[[Words], tuple[GatedCommand | None, Words]] | None = None
     find_inner: Callable[[object], Any] | None = None
@@ -128,12 +128,14 @@ class BoundCommand(GatedCommand):
         stats: CommandStats | None = None,
         target: int = 0,
         hooks: Hooks = NO_HOOKS,
+        is_signed: bool = False,
     ) -> BoundCommand:
         """The command that checks and routes new calls, as its spec says."""
         command = BoundCommand(
             spec.name, function, failures, stats, spec, target, spec.words_min, spec.words_max
         )
         command._follow_spec()
+        command.is_internal = command.is_internal or is_signed
         # Most writes in an envelope run the program's code, so flow control treats all as slow.
         command.runs_program = command.runs_program or hooks.unwrap is not None
 
@@ -143,7 +145,6 @@ class BoundCommand(GatedCommand):
         command.estimate_reply = hooks.estimate_reply
         command.noop = hooks.noop
         command.prepare = hooks.prepare
-        command.prepare_if = hooks.prepare_if
         command.grows = hooks.grows
         command.unwrap = hooks.unwrap
         command.find_inner = hooks.find_inner
@@ -151,15 +152,18 @@ class BoundCommand(GatedCommand):
 
     @staticmethod
     def for_connection(
-        spec: CommandSpec, failures: dict[str, int], stats: CommandStats | None = None
+        spec: CommandSpec,
+        function: Callable[..., Any],
+        failures: dict[str, int],
+        stats: CommandStats | None = None,
     ) -> BoundCommand:
         """The command for new calls whose handler gets the connection in place of the node."""
         command = BoundCommand(
-            spec.name, spec.function, failures, stats, spec, 0, spec.words_min, spec.words_max
+            spec.name, function, failures, stats, spec, 0, spec.words_min, spec.words_max
         )
         command._follow_spec()
         command.connection = True
-        command.at_once = spec.at_once
+        command.at_once = spec.admission.at_once
         return command
 
     @staticmethod
@@ -246,16 +250,16 @@ class BoundCommand(GatedCommand):
         spec = self.spec
         self.write = spec.write
         self.read = spec.read
-        self.is_internal = spec.is_internal
+        self.is_internal = spec.admission.is_internal
         self.runs_program = spec.runs_program
         self.is_machine = spec.source is Source.MACHINE
         self.has_subcommands = bool(spec.subcommands)
-        self.has_price = spec.price is not None
-        self.noop_if = spec.noop_if
-        self.noop_words_min = spec.noop_words_min
-        self.estimate_words_min = spec.estimate_words_min
+        self.has_price = spec.charges.price is not None
+        self.noop_if = spec.no_op.applies_if
+        self.noop_words_min = spec.no_op.words_min
+        self.estimate_words_min = spec.pacing.estimate_words_min
         # A write only joins a batch, or checks whether it would change anything.
-        is_short = spec.fast or (self.write and not self.has_price)
+        is_short = spec.permissions.fast or (self.write and not self.has_price)
         self.is_quick = is_short and not self.runs_program
 
     def _like(self, function: Handler, words_min: int, words_max: int) -> BoundCommand:

@@ -19,8 +19,7 @@ its slot again as it runs.
 A *signed* name finds a variant of its command that stays within one user's keys (`acl.scope`).
 """
 
-from collections.abc import Callable
-from dataclasses import replace
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -28,24 +27,18 @@ from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.acl.scope import scoped
 from pyraft_fast._commands.call_context import CallContext
 from pyraft_fast._commands.data.once import do_once
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
+from pyraft_fast._commands.handlers.specs import spec_for
 from pyraft_fast._commands.notifications.observing import observed_read, observed_write
 from pyraft_fast._commands.signed_names import split_name
 from pyraft_fast._commands.sources.determinism import refusal_of
 from pyraft_fast._commands.sources.handlers import uses_heapq
-from pyraft_fast._commands.spec import (
-    LOCAL,
-    SPECS,
-    UNDESCRIBED,
-    WRITE,
-    Commands,
-    CommandSpec,
-    Source,
-    spec_for,
-)
+from pyraft_fast._commands.spec import LOCAL, SPECS, UNDESCRIBED, WRITE, CommandSpec
 from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
 from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadHandler, follow_heaps
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
@@ -101,7 +94,7 @@ class DispatchTable:
         self,
         host: Host,
         versions: Versions,
-        connection_commands: Commands,
+        connection_commands: Sequence[Variant],
         answer_machine_write: Handler,
     ) -> None:
         self._host = host
@@ -118,8 +111,10 @@ class DispatchTable:
         self.unknown = CommandStats()  # counts unknown commands
 
         self._connection = {
-            name: BoundCommand.for_connection(spec, self.failures, self._stats(spec.name))
-            for name, spec in connection_commands.items()
+            one.spec.name: BoundCommand.for_connection(
+                one.spec, one.function, self.failures, self._stats(one.spec.name)
+            )
+            for one in connection_commands
         }
 
         self.known: dict[str, BoundCommand] = {}
@@ -164,7 +159,7 @@ class DispatchTable:
         low = name.lower()
         command = self._connection.get(low)
         # A connection command wins over a program's handler of that name, unless it `gives_way`.
-        if command is None or (command.spec.gives_way and self._is_replaced(low)):
+        if command is None or (command.spec.admission.gives_way and self._is_replaced(low)):
             command = self.find_at(target, name)
         if command is not None and command.refusal is None and len(name) <= SPELLING_CHARS_MAX:
             self._cache(self.known_at(target), name, command, version)
@@ -212,29 +207,33 @@ class DispatchTable:
             error = self._versions.elsewhere(worker, name)  # TRYAGAIN, if other nodes have it
             return None if error is None else self._refusing(name, error)
 
+        variant = Variant.of(spec)
+
         # In a sharded cluster, the router has its own version of some built-in commands.
         if spec.name in self.router.commands and (
             spec.source is Source.BUILT_IN or spec.is_wrapper
         ):
-            function = self.router.commands[spec.name]
-            spec = replace(spec, function=function, kind=LOCAL, source=Source.BUILT_IN)
+            variant = variant.running(self.router.commands[spec.name])
+            variant = variant.treated_as(kind=LOCAL, source=Source.BUILT_IN)
 
         # The start has not seen a handler that was added later.
-        if refusal := refusal_of([spec]):
+        if refusal := refusal_of([variant.spec]):
             return self._refusing(spec.name, CommandError(refusal.replace("\n", " ")))
 
         # All nodes must be able to run a write, so the cluster may still use an earlier version.
-        if spec.write:
+        if variant.spec.write:
             chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
-                spec = spec_for(spec.name, chosen, WRITE, spec.words_min, spec.words_max)
+                agreed = spec_for(spec.name, chosen, WRITE, spec.words_min, spec.words_max)
+                variant = Variant.of(agreed)
         # Old levels treat a program's wrapper as the built-in command that it wraps.
-        spec = as_bound_at(spec, level)
-        spec = confined_for_calls(self.router, spec, worker)
+        variant = as_bound_at(variant, level)
+        variant = confined_for_calls(self.router, variant, worker)
         if signature:
-            spec = scoped(self._host, spec, signature)
+            variant = scoped(self._host, variant, signature)
+        spec = variant.spec
 
         # In a sharded cluster, a program's write must declare its keys, which choose its group.
         is_grouped = self.router.state is not None and spec.write and is_data_handler(spec)
@@ -247,59 +246,67 @@ class DispatchTable:
 
         # The client has selected another database, but this handler will work in database 0. That
         # may be another application's, so its author must have stated which one it should use.
-        is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
+        is_unstated = spec.source is Source.HANDLER and spec.declaration.in_callers_database is None
         if is_unstated and not spec.is_wrapper and target != NOWHERE and database_of(target):
             error = CommandError(OTHER_DATABASE.format(database_of(target)))
             return self._refusing(spec.name, error)
 
-        command = self._for_calls(spec, target if spec.follows_select else worker)
+        command = self._for_calls(variant, target if spec.follows_select else worker)
         if len(spelling) <= SPELLING_CHARS_MAX:
             self._cache(self._calls_by_target.setdefault(target, {}), spelling, command, version)
         return command
 
-    def _for_calls(self, spec: CommandSpec, target: int) -> BoundCommand:
+    def _for_calls(self, variant: Variant, target: int) -> BoundCommand:
         """Build the command for new calls.
 
         A new write is only checked and proposed with it, and later runs as `find_logged` binds it.
         So the function that a write gets here runs only if another handler calls that write.
         """
-        run = spec.function
+        spec, run = variant.spec, variant.function
         if spec.write:
-            run = self._in_database(target, self._writing(spec, target))
+            run = self._in_database(target, self._writing(variant, target))
         elif not spec.local:
             run = observed_read(self._host.store.changes, spec, self._reading(spec, run, target))
             run = self._bind(spec, target, run, writes=False)
         else:
             run = self._in_database(target, self._reading(spec, run, target))
 
-        hooks = self._hooks(spec, target)
+        hooks = self._hooks(variant, target)
         stats = self._stats(spec.name)
         bind = partial(
-            BoundCommand.for_calls, spec, _with_text(spec, run), self.failures, stats, target
+            BoundCommand.for_calls,
+            spec,
+            _with_text(spec, run),
+            self.failures,
+            stats,
+            target,
+            is_signed=variant.is_signed,
         )
         if spec.is_blocking:
-            return self.waiting(bind(hooks), spec.waits_if)
-        if spec.function is do_once:
+            return self.waiting(bind(hooks), spec.blocking.waits_if)
+        if variant.function is do_once:
             return bind_once(self, self._host.store, target, bind, hooks)
         return bind(hooks)
 
-    def _hooks(self, spec: CommandSpec, target: int) -> Hooks:
-        """Bind the functions of a spec that look at a call before it runs."""
+    def _hooks(self, variant: Variant, target: int) -> Hooks:
+        """Bind the functions of a command that look at a call before it runs."""
         at = self._host.store.databases.at
-        quick_if = spec.quick_if if spec.is_built_in else None
+        spec, pacing = variant.spec, variant.spec.pacing
+        quick_if = pacing.quick_if if spec.is_built_in else None
+        estimate = pacing.estimate_reply
         hooks = Hooks(
             route=self.router.route_of(spec),
-            is_long=spec.is_long and partial(spec.is_long, at(target)),
+            is_long=pacing.is_long and partial(pacing.is_long, at(target)),
             quick_if=quick_if and partial(quick_if, at(target)),
-            estimate_reply=spec.estimate_reply and self._in_database(target, spec.estimate_reply),
+            estimate_reply=estimate and self._in_database(target, estimate),
         )
         if not spec.write:
             return hooks
 
         return hooks._replace(
-            noop=None if spec.noop is None else self._noop(spec, spec.noop, target),
-            prepare=spec.prepare,
-            grows=None if spec.grows is False else partial(may_grow, spec, self._host),
+            noop=None if variant.noop is None else self._noop(spec, variant.noop, target),
+            prepare=spec.admission.prepare,
+            grows=None if spec.admission.grows is False else partial(may_grow, spec, self._host),
         )
 
     def _noop(self, spec: CommandSpec, noop: Handler, target: int) -> Handler:
@@ -322,20 +329,23 @@ class DispatchTable:
         spec = self._logged_spec(table_offset_of(target), name)
         if spec is None:
             return None
-        spec = as_replayed(spec, self._host.store.level, target, name)  # as that level ran it
+        variant = as_replayed(Variant.of(spec), self._host.store.level, target, name)
         # A repair may have suspended a handler that made nodes differ. All nodes then refuse it.
-        if spec.source is Source.HANDLER and (
-            refusal := self._host.store.databases.repairs.refusal(spec.name)
+        if variant.spec.source is Source.HANDLER and (
+            refusal := self._host.store.databases.repairs.refusal(variant.spec.name)
         ):
             return self._refusing(name, refusal)
-        spec = confined_for_log(self.router, spec, table_offset_of(target))
+        variant = confined_for_log(self.router, variant, table_offset_of(target))
         if signature:
-            spec = scoped(self._host, spec, signature)
+            variant = scoped(self._host, variant, signature)
+        spec = variant.spec
 
         # This name goes into the digests that nodes compare, so it must be the same on all of them.
         shown = name_in(name.lower(), database_of(target)) if database_of(target) else spec.name
         has_database = (
-            spec.source is Source.BUILT_IN or spec.in_callers_database or spec.follows_select
+            spec.source is Source.BUILT_IN
+            or spec.declaration.in_callers_database
+            or spec.follows_select
         )
 
         # Observers report a write to keyspace events, clients' caches and eviction. A system
@@ -343,11 +353,11 @@ class DispatchTable:
         # was logged for another database, but does not work in its caller's, also runs without
         # them, in database 0.
         if target == SYSTEM_TARGET or (database_of(target) and not has_database):
-            run = self._checked(shown, spec, spec.function)
+            run = self._checked(shown, spec, variant.function)
             if is_data_handler(spec) and self._host.store.level >= GROUPED_HANDLERS:
                 run = slot_checked(self.router, spec, run, writes=True)
         else:
-            run = self._checked(shown, spec, self._writing(spec, target))
+            run = self._checked(shown, spec, self._writing(variant, target))
             run = self._bind(
                 spec, target, observed_write(self._host.store.changes, spec, run), writes=True
             )
@@ -467,24 +477,24 @@ class DispatchTable:
         name = spec.name if spec.source is Source.HANDLER else None
         if database_of(target):
             selected = store.databases.at(target)
-            if spec.in_callers_database:
+            if spec.declaration.in_callers_database:
                 function = in_database(function, self._host, selected)
             function = ReadHandler(function, selected.tracker, detach_other, CallContext, name).call
         guarded = ReadHandler(function, store.tracker, detach_other, CallContext, name)
         return self.wrap_read(guarded.call)
 
-    def _writing(self, spec: CommandSpec, target: int) -> Handler:
+    def _writing(self, variant: Variant, target: int) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
-        if spec.applied is not None:  # this replacement for the log does its own checks
-            return spec.applied
+        if variant.applied is not None:  # this replacement for the log does its own checks
+            return variant.applied
+        spec, function = variant.spec, variant.function
         if spec.source is not Source.HANDLER:
-            return spec.function
+            return function
         self._follow_heaps(spec)
         store = self._host.store
-        function = spec.function
         if database_of(target):
             selected = store.databases.at(target)
-            if spec.in_callers_database:
+            if spec.declaration.in_callers_database:
                 function = in_database(function, self._host, selected)
             function = writing(function, selected, spec.name)
         # In any database, a handler can reach database 0 through the program's own `node`.
@@ -497,7 +507,7 @@ class DispatchTable:
         """
         store = self._host.store
         if not store.outcome.is_on or (
-            spec.source is Source.BUILT_IN and spec.group != "scripting"
+            spec.source is Source.BUILT_IN and spec.docs.group != "scripting"
         ):
             return run
         return OutcomeHandler(name, spec.source, run, store.outcome, store.moments).call

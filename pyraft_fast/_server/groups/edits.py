@@ -300,7 +300,9 @@ class EditRecorder(DirtyKeys):
 
 def _goes_by_fields(spec: CommandSpec, kind: type | None) -> bool:
     """Whether a write to a value of this kind is sent as the fields that it leaves behind."""
-    return spec.group == "hash" and (kind is ExpiringHash or (kind is dict and not spec.repeatable))
+    return spec.docs.group == "hash" and (
+        kind is ExpiringHash or (kind is dict and not spec.grouping.repeatable)
+    )
 
 
 def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:

@@ -14,13 +14,13 @@ def has_keys(name: str) -> bool:
     """Whether calls of a command may have a slot."""
     spec = SPECS.get(name, UNDESCRIBED)
     specs = (spec, *spec.subcommands.values())
-    return name == ONCE or (spec.has_slot and any(spec.keys != NO_KEYS for spec in specs))
+    return name == ONCE or (spec.grouping.has_slot and any(spec.keys != NO_KEYS for spec in specs))
 
 
 def make_route(name: str, table: bytearray) -> Route:
     """Make the route of a command that has keys."""
     keys = SPECS[name].keys
-    if SPECS[name].find_keys or keys.count_at or not keys.step:
+    if SPECS[name].permissions.find_keys or keys.count_at or not keys.step:
         is_one_run = not keys.first and keys.count_step == 1
         return Route(table, partial(keys_of, name), keys.count_at if is_one_run else 0)
     return Route(table, (keys.first, keys.last, keys.step))
@@ -56,8 +56,8 @@ def keys_of(name: str, words: Words) -> list[object]:
         if name == ONCE:
             inner = str(inner_name(words)).lower()
             return keys_of(inner, inner_command(words)) if inner != ONCE and has_keys(inner) else []
-        if spec.find_keys is not None:
-            return [key for key, _ in spec.find_keys(words)]
+        if spec.permissions.find_keys is not None:
+            return [key for key, _ in spec.permissions.find_keys(words)]
         return (spec.chosen_by(words) if spec.keys == NO_KEYS else spec).keys.of(words)
     except CommandError, IndexError:
         return []
@@ -65,5 +65,5 @@ def keys_of(name: str, words: Words) -> list[object]:
 
 def unsupported(spec: CommandSpec, words: Words) -> CommandError | None:
     """The error for a call that cannot work with several groups."""
-    reason = spec.group_refusal and spec.group_refusal(words)
+    reason = spec.grouping.refusal and spec.grouping.refusal(words)
     return CommandError(reason) if reason else None

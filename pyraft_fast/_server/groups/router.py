@@ -267,10 +267,10 @@ class Router:
             is_early = bool(self.topology.awaited) and _shows_map(name, words)
             if is_early and self._wait(caller, self._not_joined()) is WAIT:
                 return WAIT
-            if name in self.commands or spec.keyspace == "flush":
+            if name in self.commands or spec.grouping.keyspace == "flush":
                 if caller.is_queueing:
                     return CommandError("Command not allowed inside a transaction")
-            elif spec.group_refusal is None and self.route_of(spec) is None:
+            elif spec.grouping.refusal is None and self.route_of(spec) is None:
                 self.gate.keyless.add(name)
             return unsupported(spec, words)
         if slot == CROSS_SLOT:
@@ -289,7 +289,7 @@ class Router:
         # command goes on to the check that sees current data.
         may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
         if status < ARRIVING or (
-            (may_be_ours or self.gate.startup) and not command.spec.needs_data
+            (may_be_ours or self.gate.startup) and not command.spec.admission.needs_data
         ):
             return None
         error = self.topology.redirect(slot)
@@ -300,7 +300,7 @@ class Router:
         uses_data = command.read or command.write
         if not uses_data and (self.gate.startup is not None or not caller.is_client):
             return None  # the gate's rules for a starting node have allowed it
-        if command.spec.before_joining:  # the group does not know the cluster's users yet
+        if command.spec.admission.before_joining:  # the group does not know the cluster's users yet
             return None
         return self._wait(caller, self._not_joined())
 
@@ -422,7 +422,7 @@ class Router:
     def _admit_nested(self, spec: CommandSpec, words: Words) -> RaftException | None:
         """Keep a script or handler in one slot. It can store errors, so they name no address."""
         name = spec.name
-        if spec.keyspace and spec.group_refusal is None:
+        if spec.grouping.keyspace and spec.grouping.refusal is None:
             if self.runs_handler:
                 return CrossSlot(f"with several groups, a handler cannot call {name.upper()}")
             return CommandError(f"{name.upper()} is not allowed from scripts in cluster mode")
@@ -438,7 +438,7 @@ class Router:
             return CommandError("Script attempted to access a non local key in a cluster node")
 
         self._confine_script(slot)
-        if name not in self.gate.script_routes and spec.group_refusal is None:
+        if name not in self.gate.script_routes and spec.grouping.refusal is None:
             self.gate.script_routes[name] = make_route(name, self._script_table)
         return None
 

@@ -1,11 +1,11 @@
 """Wraps handlers so that they see and change only the keys of slots that this group serves."""
 
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.data.keys import readable
 from pyraft_fast._commands.envelope import ONCE, inner_command, session_of
+from pyraft_fast._commands.groups import not_in_groups
 from pyraft_fast._commands.handlers.key_layouts import (
     agreed_layout,
     is_data_handler,
@@ -13,7 +13,8 @@ from pyraft_fast._commands.handlers.key_layouts import (
     layout_of,
 )
 from pyraft_fast._commands.signed_names import unsigned
-from pyraft_fast._commands.spec import WRITE, CommandSpec, not_in_groups
+from pyraft_fast._commands.spec import WRITE, CommandSpec
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._native._routing import NO_SLOT, RoutedHandler, keys_in, slot_of
 from pyraft_fast._server.groups import keys
 from pyraft_fast._server.groups.entries import apply_entry
@@ -38,8 +39,8 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
     name = spec.name
     if name == FUNCTION:
         return _refuse_unshared
-    if spec.keyspace in _BY_KEYSPACE:
-        return partial(_BY_KEYSPACE[spec.keyspace], router, run)
+    if spec.grouping.keyspace in _BY_KEYSPACE:
+        return partial(_BY_KEYSPACE[spec.grouping.keyspace], router, run)
 
     def checked(context: Context, words: Words) -> object:
         error = keys.unsupported(spec, words)
@@ -60,12 +61,12 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
 
     route = router.route(name)
     if route is None:
-        return checked if spec.group_refusal is not_in_groups else run
-    if spec.runs_script:
+        return checked if spec.grouping.refusal is not_in_groups else run
+    if spec.permissions.runs_script:
         return partial(router.run_script, name, run)
     if name == ONCE:
         return once
-    if spec.group_refusal or spec.is_blocking:
+    if spec.grouping.refusal or spec.is_blocking:
         return checked
     return RoutedHandler(route, run, checked).run
 
@@ -83,32 +84,34 @@ def slot_checked_entry(router: Router, name: str, handler: Handler | None) -> Ha
     return handler
 
 
-def confined_for_calls(router: Router, spec: CommandSpec, worker: int) -> CommandSpec:
+def confined_for_calls(router: Router, variant: Variant, worker: int) -> Variant:
     """With several groups, make the functions of a program's handler stay in its slot."""
+    spec = variant.spec
     if router.state is None or not is_data_handler(spec):
-        return spec
+        return variant
     layout = agreed_layout(router.store.agreement, key_of(worker, spec.name))
-    return _confined(router, spec, layout or layout_of(spec))  # the agreement may be on its way
+    return _confined(router, variant, layout or layout_of(spec))  # the agreement may be on its way
 
 
-def confined_for_log(router: Router, spec: CommandSpec, worker: int) -> CommandSpec:
+def confined_for_log(router: Router, variant: Variant, worker: int) -> Variant:
     """Like `confined_for_calls`, but by replicated state alone."""
-    if router.state is None or spec.is_built_in:
-        return spec
-    spec = replace(spec, kind=WRITE)
-    layout = agreed_layout(router.store.agreement, key_of(worker, spec.name))
-    return _confined(router, spec, layout) if is_data_handler(spec) else spec
+    if router.state is None or variant.spec.is_built_in:
+        return variant
+    variant = variant.treated_as(kind=WRITE)
+    layout = agreed_layout(router.store.agreement, key_of(worker, variant.spec.name))
+    return _confined(router, variant, layout) if is_data_handler(variant.spec) else variant
 
 
-def _confined(router: Router, spec: CommandSpec, layout: KeyLayout) -> CommandSpec:
+def _confined(router: Router, variant: Variant, layout: KeyLayout) -> Variant:
     """The guard goes inside all other wrappers, since those also remove expired keys."""
-    spec = replace(spec, keys=keys_at(layout))
-    route = router.route_of(spec)
+    variant = variant.treated_as(keys=keys_at(layout))
+    route = router.route_of(variant.spec)
     if route is None:
-        return spec
-    if spec.noop is not None:
-        spec = replace(spec, noop=partial(router.run_handler, route, False, spec.noop))
-    return replace(spec, function=partial(router.run_handler, route, spec.write, spec.function))
+        return variant
+    return variant._replace(
+        function=partial(router.run_handler, route, variant.spec.write, variant.function),
+        noop=variant.noop and partial(router.run_handler, route, False, variant.noop),
+    )
 
 
 def _checked_handler(router: Router, spec: CommandSpec, run: Handler) -> Handler:

@@ -24,9 +24,9 @@ from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.program import too_many_calls
 from pyraft_fast._commands.acl.scope import run_in_scope
 from pyraft_fast._commands.blocking import PendingRead
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.machine_call import copy_command
-from pyraft_fast._commands.spec import Source
 from pyraft_fast._native._keyspace import MACHINE_ADVICE, run_built_in
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients.program.calls import Call

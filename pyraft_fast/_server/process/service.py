@@ -108,7 +108,7 @@ class NodeService:
             callbacks,
             loop,
             spawn=spawn,
-            connection_commands=connection_commands.COMMANDS,
+            connection_commands=connection_commands.variants(),
             owner=self,
             system=system,
             make_snapshot_writer=system.make_snapshot_writer,

@@ -120,10 +120,12 @@ def _with_secrets(specs: list[CommandSpec], by_type: Container[str]) -> set[str]
     Their errors may quote it, so monitoring must not show those. `by_type` names the commands
     whose parameters are secret by their type.
     """
-    names = {spec.name for spec in specs if spec.name in by_type or SECRET_NAME.search(spec.syntax)}
+    names = {
+        spec.name for spec in specs if spec.name in by_type or SECRET_NAME.search(spec.docs.syntax)
+    }
     # A machine's timers run its writes through an internal command, which gets their errors.
     machines = {name.partition(".")[0] for name in names}
-    internal = (spec.name for spec in specs if spec.is_internal)
+    internal = (spec.name for spec in specs if spec.admission.is_internal)
     return names | {name for name in internal if name.partition(".")[0] in machines}
 
 

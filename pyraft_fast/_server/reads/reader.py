@@ -362,7 +362,7 @@ class Reader:
             return True
         # A fast built-in command looks at nothing but its keys.
         spec = command.spec
-        has_one_key = spec.fast and spec.keys == ONE_KEY and not command.runs_program
+        has_one_key = spec.permissions.fast and spec.keys == ONE_KEY and not command.runs_program
         if has_one_key and not (command.target or store.may_expire_at(words[1])):
             return True
         now_ms = store.now_ms

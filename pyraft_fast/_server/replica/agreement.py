@@ -1,9 +1,10 @@
 """The subsystem that knows what commands mean, and which of them this program can run."""
 
+from collections.abc import Sequence
 from typing import Any, Protocol
 
-from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.upgrades import MachineVersions
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._ipc.pipe import Ready
 from pyraft_fast._legacy.server.versions import ReplayingVersions
 from pyraft_fast._server.dispatch.table import DispatchTable
@@ -36,7 +37,7 @@ class AgreementSubsystem(Subsystem):
     """Owns `versions`, the `stall`, the `dispatch_table` and the `rise` of the level."""
 
     def __init__(
-        self, context: Context, connection_commands: Commands, owner: AgreementOwner
+        self, context: Context, connection_commands: Sequence[Variant], owner: AgreementOwner
     ) -> None:
         host, loop, state = context.host, context.loop, context.state
         self._data_lock = host.data_lock

@@ -21,7 +21,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from pyraft_fast._base.serialization import unpackb
-from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.notes import NoteKind, kind_of
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
@@ -105,7 +105,7 @@ class Replica:
         callbacks: Callbacks,
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
-        connection_commands: Commands,
+        connection_commands: Sequence[Variant],
         owner: ReplicaOwner,
         system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],

@@ -21,8 +21,9 @@ from pyraft_fast._commands.acl.users import SET as SET_USER
 from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
 from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
+from pyraft_fast._commands.declarations import STAND_IN, declare
 from pyraft_fast._commands.growth import MEMORY_IS_FULL, do_memory_is_full
-from pyraft_fast._commands.spec import CONNECTION, SPECS, Source, mark
+from pyraft_fast._commands.spec import CONNECTION, SPECS
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
     MIGRATE,
@@ -298,7 +299,7 @@ class Chooser:
                 str(self._announcer.machines.refusal(key) or refusal(low, handler_version or ()))
             )
 
-        mark(refused, source=Source.BUILT_IN)
+        declare(refused, STAND_IN)
         return refused
 
     def _step(self, name: str) -> Function:

@@ -15,13 +15,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._commands.declarations import as_written, declared
 from pyraft_fast._commands.fingerprint import fingerprint, in_other_dialects
 from pyraft_fast._commands.handlers.key_layouts import layout_of
 from pyraft_fast._commands.handlers.signatures import HandlerSignature
+from pyraft_fast._commands.handlers.specs import spec_for
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.sources.handlers import source_of
 from pyraft_fast._commands.sources.lazy_imports import load_lazy_imports
-from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
+from pyraft_fast._commands.spec import WRITE, CommandSpec
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._store.agreement import HandlerVersion, key_of
 from pyraft_fast.errors import RaftException
@@ -106,11 +108,11 @@ def _offer_of(
     can say what was edited. Machines and stated versions are not compared by source, and have none.
     """
     if not spec.machine:  # the node's start has done this, unless the handler was added later
-        load_lazy_imports([declared(function).adapts or function])
+        load_lazy_imports([as_written(function)])
     handler_version = handler_version_of(function, version, is_stated)
     definitions: Definitions = {}
     if not (spec.machine or is_stated):
-        source = source_of(declared(function).adapts or function, _declarations(function))
+        source = source_of(as_written(function), _declarations(function))
         definitions = source.checksums_by_name
         handler_version = handler_version._replace(
             source=source.checksum, named_source=source.named_checksum
@@ -137,11 +139,16 @@ def _declarations(function: Function) -> list[object]:
     They affect what it does, but the fingerprint of its source leaves our decorators out. So the
     caller adds them to it.
     """
-    spec = declared(function)
-    found: list[object] = [bool(spec.in_callers_database)]
-    if spec.adapts is not None:
-        found += HandlerSignature(spec.adapts).parameters
+    own = declared(function)
+    found: list[object] = [bool(own.in_callers_database)]
+    if own.adapter is not None:
+        found += HandlerSignature(own.adapter.adapts).parameters
     return found
+
+
+def _former(function: Function) -> Function | None:
+    adapter = declared(function).adapter
+    return None if adapter is None else adapter.former
 
 
 class Functions:
@@ -177,7 +184,7 @@ class Functions:
             return tuple(handler_version for handler_version, _ in known)
 
         # It becomes one of the replaced functions.
-        if (former := declared(function).former) is not None:
+        if (former := _former(function)) is not None:
             self._register(key, spec_for(spec.name, former, WRITE, spec.words_min, spec.words_max))
 
         stated = declared(function).stated
@@ -200,7 +207,7 @@ class Functions:
         """The function for this version of a command, or None."""
         known = self._known.get(key, ())
         # A stated version 1 would match any code, but these entries were written without it.
-        former = declared(known[0][1]).former if known else None
+        former = _former(known[0][1]) if known else None
         if former is not None and any(
             handler_version in (one, one.with_full_source(0))
             for own, function in known
@@ -230,8 +237,8 @@ class Functions:
         """Yield one of our versions, and then as earlier releases may have described it."""
         yield own
         if own not in self._dialects:
-            if (former_codes := declared(function).former_codes) is not None:
-                pairs = former_codes()
+            if (method := declared(function).method) is not None:
+                pairs = method.former_codes()
             else:
                 describe = partial(handler_version_of, function, own.version, own.stated)
                 pairs = [(other.code, other.reach) for other in in_other_dialects(describe)]

@@ -102,7 +102,7 @@ class Scratch:
             raise arity_error(name)
 
         node = inside(self, self.database)  # a view whose `store` is that database
-        if spec.group == "hash" and node.store.data.kind(words[1]) is TreeNode:
+        if spec.docs.group == "hash" and node.store.data.kind(words[1]) is TreeNode:
             return  # a hash command would treat the placeholder as a hash
         if name not in TIMED:
             if isinstance(reply := spec.function(node, words), RaftException):

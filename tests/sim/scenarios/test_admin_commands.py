@@ -20,7 +20,7 @@ def calls() -> Iterator[list[str]]:
     for parent in SPECS.values():
         for spec in [*parent.subcommands.values()] or [parent]:
             if parent.kind not in (READ, WRITE) and spec.name not in LEFT_OUT:
-                needed = re.sub(r"\[.*\]|\.\.\.|\|[^>]*>|<", "", spec.syntax).split()
+                needed = re.sub(r"\[.*\]|\.\.\.|\|[^>]*>|<", "", spec.docs.syntax).split()
                 words = [one if one.isupper() else ARGUMENTS.get(one, "1") for one in needed]
                 yield [*spec.name.split("|"), *words]
 

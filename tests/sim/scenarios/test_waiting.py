@@ -30,6 +30,12 @@ def reserve(node: Any, words: Any) -> Any:
     return seats.pop() if seats else Wait(["seats"], takes=True)
 
 
+@may_take(lambda words, seat: [["set", "given back by", words[0]]])
+def borrow(node: Any, words: Any) -> Any:
+    """`BORROW key`: like RESERVE, for a user who may use only some keys."""
+    return reserve(node, words)
+
+
 def release(node: Any, words: Any) -> None:
     node.data.setdefault("seats", []).append(words[1])
     node.data["released"] = str(int(node.data.get("released", 0)) + 1)
@@ -39,6 +45,7 @@ def add_handlers(node: RaftNode) -> None:
     node.worker.handler["wait_for"] = [wait_for, "r", 1, 1]
     node.worker.handler["finish"] = [finish, "we", 1, 1]
     node.worker.handler["reserve"] = [reserve, "we", 0, 0]
+    node.worker.handler["borrow"] = [borrow, "we", 1, 1]
     node.worker.handler["release"] = [release, "we", 1, 1]
 
 
@@ -73,10 +80,14 @@ def test_a_wait_ends_on_time(cluster: Cluster) -> None:
     assert 3 <= popping.seconds < 3.01 and 5 <= waiting.seconds < 5.01
 
 
-def leave_while_served(cluster: Cluster, taking: tuple[Any, ...], giving: tuple[Any, ...]) -> None:
+def leave_while_served(
+    cluster: Cluster, taking: tuple[Any, ...], giving: tuple[Any, ...], user: str = ""
+) -> None:
     """A blocked client disconnects while its command is on its way to the log."""
     node, writer = cluster.follower(), cluster.client()
     gone = cluster.client(node)
+    if user:
+        gone.call("auth", user, "any")
     gone.block(*taking)
     cluster.pause(node, which="serving")
     writer.call(*giving)
@@ -102,6 +113,13 @@ def test_may_take_gives_back_what_a_departed_client_took(cluster: Cluster) -> No
     client = cluster.client()
     assert client.call("get", "released") == "2"
     assert client.call("reserve") == "12A"
+
+
+def test_give_back_gets_the_words_that_a_restricted_user_has_sent(cluster: Cluster) -> None:
+    cluster.client().call("acl", "setuser", "ann", "on", "nopass", "~seats", "+@all")
+    cluster.run(0.5)
+    leave_while_served(cluster, ("borrow", "seats"), ("release", "12A"), user="ann")
+    assert cluster.client().call("get", "given back by") == "borrow"
 
 
 def test_may_take_serves_one_client_for_each_element(cluster: Cluster) -> None:

@@ -198,7 +198,7 @@ def test_commands_need_the_rights_to_keys_that_they_need_in_redis(their: Any) ->
     by_option = {"set", "sort", "sort_ro", "georadius", "georadiusbymember"}
     theirs, mine = {}, {}
     for name, *_, specs, _ in answer(their, "command"):
-        if specs and name in SPECS and name not in by_option and SPECS[name].group != "pubsub":
+        if specs and name in SPECS and name not in by_option and SPECS[name].docs.group != "pubsub":
             flags = [set(one[one.index("flags") + 1]) for one in specs]
             theirs[name] = tuple(
                 "R" * ("access" in said) + "W" * bool(said & {"insert", "delete", "update"})

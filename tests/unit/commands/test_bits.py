@@ -3,8 +3,7 @@
 import pytest
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX
-from pyraft_fast._commands.data import bits
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._store import rules
 from pyraft_fast._store.store import Store
 from pyraft_fast._store.words import text
@@ -63,7 +62,7 @@ def test_bitmaps_go_through_snapshots(node: FakeNode) -> None:
 
 
 def test_a_bitfield_that_only_reads_needs_no_log(node: FakeNode) -> None:
-    noop = declared(bits.do_bitfield).noop
+    noop = SPECS["bitfield"].no_op.answer
     assert noop is not None
     assert noop(node, ["bitfield", "k", "GET", "u8", "0"]) == [0]
     assert noop(node, ["bitfield", "k", "GET", "u8", "0", "SET", "u8", "0", "1"]) is NotImplemented

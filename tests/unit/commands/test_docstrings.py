@@ -7,7 +7,7 @@ from pathlib import Path
 from tests import ROOT
 
 PROGRAM = '''
-from pyraft_fast._commands.spec import spec_for
+from pyraft_fast._commands.handlers.specs import spec_for
 
 def cas(node, words):
     """`CAS key expected value`: sets a key."""

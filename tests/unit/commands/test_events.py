@@ -84,5 +84,7 @@ def test_notifications_of_streams_and_databases_match_those_of_redis(
 
 
 def test_every_write_has_its_events() -> None:
-    writes = {name for name, one in SPECS.items() if one.kind == WRITE and one.group not in SILENT}
+    writes = {
+        name for name, one in SPECS.items() if one.kind == WRITE and one.docs.group not in SILENT
+    }
     assert writes - {name for name, one in SPECS.items() if one.events} == {"xack"}

@@ -47,12 +47,20 @@ def ask(node: FakeNode, words: list[str]) -> None:
     if not spec.fits(words):
         return
     for helper in filter(
-        None, (spec.estimate_reply, spec.noop, with_events(node.store.changes, spec, spec.function))
+        None,
+        (
+            spec.pacing.estimate_reply,
+            spec.no_op.answer,
+            with_events(node.store.changes, spec, spec.function),
+        ),
     ):
         with contextlib.suppress(RaftException):
             reply = helper(node, words)
-            if spec.price is not None and helper not in (spec.estimate_reply, spec.noop):
-                spec.price(node, words, reply)
+            if spec.charges.price is not None and helper not in (
+                spec.pacing.estimate_reply,
+                spec.no_op.answer,
+            ):
+                spec.charges.price(node, words, reply)
 
 
 @pytest.mark.parametrize("kind", TYPES)
@@ -76,7 +84,7 @@ def test_no_command_answers_with_a_python_exception(kind: str) -> None:
                 node.data["k"] = LongList(node.data["k"])
             if turn % 3:
                 node.run("rpush", "other", "1")  # which packs the value
-            words = [name, *form.name.split("|")[1:], *filled(form.syntax, rng, turn % 2 == 1)]
+            words = [name, *form.name.split("|")[1:], *filled(form.docs.syntax, rng, turn % 2 == 1)]
             try:
                 ask(node, words)
             except Exception as error:

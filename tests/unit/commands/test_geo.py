@@ -7,7 +7,7 @@ import pytest
 
 from pyraft_fast._commands.data import geo
 from pyraft_fast._commands.data.geo_nearest import nearest
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._native._geo import Area, encode
 from pyraft_fast.errors import CommandError
 from tests.support.samples import sample
@@ -67,7 +67,7 @@ def test_more_places_than_can_be_looked_at_are_refused(
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
     node.run("geoadd", "k", "15", "37", "here")
-    noop = declared(geo.do_georadius).noop
+    noop = SPECS["georadius"].no_op.answer
     assert noop is not None
     command = ["georadius", "k", "15", "37", "1", "km"]
     assert noop(node, command) == ["here"]

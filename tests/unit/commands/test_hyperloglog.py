@@ -5,14 +5,14 @@ from random import Random
 import pytest
 
 from pyraft_fast._commands.data import hyperloglog
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._native._hll import encode_dense, merge_dense
 from pyraft_fast.errors import CommandError, WrongType
 from tests.unit.commands.fake_node import FakeNode
 
 
 def test_elements_that_were_counted_need_no_log(node: FakeNode) -> None:
-    noop = declared(hyperloglog.do_pfadd).noop
+    noop = SPECS["pfadd"].no_op.answer
     assert noop is not None
     assert noop(node, ["pfadd", "k", "a"]) is NotImplemented
     assert node.run("pfadd", "k", "a", "b") == 1

@@ -44,7 +44,7 @@ ELSEWHERE = {"publish", "spublish", "function", "xreadgroup"}
 NAMES = [
     name
     for name, spec in SPECS.items()
-    if spec.noop is not None and not spec.is_blocking and name not in ELSEWHERE
+    if spec.no_op.answer is not None and not spec.is_blocking and name not in ELSEWHERE
 ]
 
 
@@ -61,11 +61,11 @@ def node_with(lines, is_packed):
 
 def calls_of(spec, rng):
     """Its shortest call with 1 for every argument, and then random ones."""
-    required = [piece for piece in pieces(spec.syntax) if piece[0] != "[" and piece != "..."]
+    required = [piece for piece in pieces(spec.docs.syntax) if piece[0] != "[" and piece != "..."]
     plain = ["k" if piece in KEY_WORDS else piece if piece.isupper() else "1" for piece in required]
     yield [spec.name, *plain]
     for _ in range(TRIES):
-        yield [spec.name, *filled(spec.syntax, rng, is_huge=False)]
+        yield [spec.name, *filled(spec.docs.syntax, rng, is_huge=False)]
 
 
 def answer_of(function, node, words):
@@ -87,7 +87,7 @@ def test_an_answer_without_the_log_is_that_of_the_handler(name):
             node = node or node_with(lines, is_packed=rng.random() < 0.5)
             node.store.begin_read(node.store.entry_ms + 5)
             before = snapshot_of(node.store)
-            answer = answer_of(spec.noop, node, words)
+            answer = answer_of(spec.no_op.answer, node, words)
             assert answer is not RUN_HERE
             assert snapshot_of(node.store) == before, words
             if answer is NotImplemented or isinstance(answer, RaftException):

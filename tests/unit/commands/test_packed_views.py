@@ -55,7 +55,7 @@ def test_common_commands_leave_a_collection_packed(kind: str) -> None:
         node.run("del", "k")
         node.run(*FILLS[kind])
         words, row = [name, "k", *rest], node.worker.table.resolve(name)
-        for look_ahead in (row.noop, row.estimate_reply):
+        for look_ahead in (row.no_op.answer, row.pacing.estimate_reply):
             if look_ahead is not None:
                 look_ahead(node, words)
         node.run(*words)

@@ -136,7 +136,7 @@ class Twins:
 
 def with_long_words(name: str, rng: Random) -> Iterator[list[str]]:
     """A call, and the same with a long word in each position."""
-    words = [name, *filled(SPECS[name].syntax, rng, is_huge=False)]
+    words = [name, *filled(SPECS[name].docs.syntax, rng, is_huge=False)]
     yield words
     for at in range(1, len(words) + 1):
         yield [*words[:at], rng.choice(LONG_WORDS if IS_LONG else [EMOJI]), *words[at + 1 :]]
@@ -150,7 +150,7 @@ def test_every_command_does_the_same_with_a_long_word_anywhere(setup: str, seed:
     twins = Twins()
     names = [name for module in MODULES for name in module.COMMANDS]
     for name in [*names, "eval", "evalsha", "fcall", "publish", "spublish"]:
-        if not (IS_LONG or setup == "missing" or SPECS[name].group in f"generic {setup}"):
+        if not (IS_LONG or setup == "missing" or SPECS[name].docs.group in f"generic {setup}"):
             continue
         for words in with_long_words(name, rng):
             for command in [["flushall"], *SETUPS[setup]]:
@@ -262,8 +262,8 @@ def test_a_container_gets_raw_texts_unless_a_program_holds_it(
 
 
 def test_each_command_that_stores_values_in_a_container_is_among_the_additions() -> None:
-    specs = [spec for spec in SPECS.values() if spec.group in ("hash", "list", "stream")]
-    storing = {spec.name for spec in specs if spec.values and spec.write and spec.grows}
+    specs = [spec for spec in SPECS.values() if spec.docs.group in ("hash", "list", "stream")]
+    storing = {spec.name for spec in specs if spec.values and spec.write and spec.admission.grows}
     assert storing <= {words[0] for _, words in ADDITIONS}
 
 

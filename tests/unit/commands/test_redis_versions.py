@@ -57,7 +57,7 @@ def test_script_is_refused_in_the_words_of_its_level(level: int, text: str) -> N
 
 def test_polling_consumer_needs_a_log_entry_only_every_ten_seconds() -> None:
     words = ["xreadgroup", "group", "g", "c", "block", "0", "streams", "s", ">"]
-    noop: Any = SPECS["xreadgroup"].noop
+    noop: Any = SPECS["xreadgroup"].no_op.answer
     old, node = at_level(5), at_level(6)
     for one in (old, node):
         one.run("xgroup", "create", "s", "g", "$", "mkstream")

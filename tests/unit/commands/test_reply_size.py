@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.table import CALLBACKS
 from pyraft_fast.worker.redis_worker import RedisWorker
 from tests.unit.commands.fake_node import FakeNode
@@ -27,7 +27,7 @@ def weigh_all(node: FakeNode) -> dict[str, list[int]]:
     for name, entry in RedisWorker().handler.items():
         if name in CALLBACKS:
             continue
-        estimate, least = declared(entry[0]).estimate_reply, declared(entry[0]).estimate_words_min
+        estimate, least = SPECS[name].pacing.estimate_reply, SPECS[name].pacing.estimate_words_min
         if estimate is not None:
             counts = range(max(entry[2], least - 1), (entry[3] or 4) + 1)
             said[name] = [estimate(node, [name, "k", *["3"] * (count - 1)]) for count in counts]
@@ -70,7 +70,7 @@ def test_the_reply_size_of_xreadgroup_is_estimated_up_to_its_count(node: FakeNod
     for _ in range(100):
         node.run("xadd", "k", "*", "ab", "x" * 98)
     node.run("xgroup", "create", "k", "g", "0")
-    estimate = declared(RedisWorker().handler["xreadgroup"][0]).estimate_reply
+    estimate = SPECS["xreadgroup"].pacing.estimate_reply
     words = ["xreadgroup", "GROUP", "g", "ann", "STREAMS", "k", ">"]
     assert estimate(node, words) == 10_000
     assert estimate(node, [*words[:4], "COUNT", "20", *words[4:]]) == 2000

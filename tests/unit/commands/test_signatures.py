@@ -3,15 +3,16 @@
 import functools
 from decimal import Decimal
 from enum import Enum
+from operator import attrgetter
 from types import FunctionType
 from typing import TYPE_CHECKING, NewType
 
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._commands.handlers.signatures import adapted, table_of
-from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.table import checked_entry, spec_of
+from pyraft_fast._commands.declarations import declared
+from pyraft_fast._commands.handlers.signatures import adapted
+from pyraft_fast._commands.table import checked_entry, spec_of, table_of
 from pyraft_fast._server.upgrades.programs import Functions, handler_version_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster
@@ -81,7 +82,7 @@ def test_the_keys_are_those_that_are_annotated(parameters, keys):
     described = spec(defined(parameters))
     assert [key for key, _ in described.keys_in(["name", *"abc"])] == list(keys)
     assert described.keys.last < described.words_min, "cluster clients look up every position"
-    assert described.has_any_key == (not keys)
+    assert described.permissions.has_any_key == (not keys)
 
 
 @pytest.mark.parametrize(
@@ -137,9 +138,9 @@ def test_other_decorators_stand_on_either_side_and_earlier_versions_keep_their_a
     def newer(node, a, b): ...
 
     described = spec(newer)
-    assert (described.words_min, described.words_max, described.grows) == (2, 3, False)
+    assert (described.words_min, described.words_max, described.admission.grows) == (2, 3, False)
     with pytest.raises(CommandError, match="wrong number"):
-        described.stated.earlier[1](None, ["name", "a", "b"])
+        described.declaration.stated.earlier[1](None, ["name", "a", "b"])
 
 
 def test_aliases_and_enums_are_arguments_too():
@@ -199,19 +200,20 @@ def fresh(function):
 @pytest.mark.parametrize(
     ("decorator", "field"),
     [
-        (raft.callers_database, "in_callers_database"),
-        (raft.database_0, "in_callers_database"),
-        (raft.version(2, earlier={1: price_1}), "stated"),
-        (no_growth, "grows"),
-        (may_wait, "may_wait"),
-        (idle(price_1), "noop"),
+        (raft.callers_database, "declaration.in_callers_database"),
+        (raft.database_0, "declaration.in_callers_database"),
+        (raft.version(2, earlier={1: price_1}), "declaration.stated"),
+        (no_growth, "admission.grows"),
+        (may_wait, "blocking.may_wait"),
+        (idle(price_1), "no_op.answer"),
     ],
 )
 def test_a_mark_counts_below_the_programs_own_decorators(decorator, field):
     above = spec(raft.write_handler(decorator(logged(fresh(price)))))
     below = spec(raft.write_handler(logged(logged(decorator(fresh(price))))))
     unmarked = spec(raft.write_handler(logged(fresh(price))))
-    assert getattr(below, field) == getattr(above, field) != getattr(unmarked, field)
+    field_of = attrgetter(field)
+    assert field_of(below) == field_of(above) != field_of(unmarked)
 
 
 @pytest.mark.parametrize("decorator", [raft.callers_database, raft.version(2, {1: price_1})])
@@ -226,7 +228,7 @@ def test_entries_of_a_release_that_overlooked_a_mark_run_without_it(decorator):
     functions, offers = functions_of(decorator(fresh(price)))
     assert offers[0] != overlooked == offers[-1]
     found = declared(functions.find("price", overlooked))
-    assert found.adapts and not (found.in_callers_database or found.stated)
+    assert found.adapter and not (found.in_callers_database or found.stated)
 
 
 @pytest.mark.parametrize("name", ["quit", "quit_after_send", "bypass"])

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from pyraft_fast._commands.data import sort, subsequence
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError
@@ -55,7 +55,7 @@ def test_numbers_are_read_alike_with_and_without_the_shortcut(
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
     node.run("rpush", "l", "2", "1")
-    noop = declared(sort.do_sort).noop
+    noop = SPECS["sort"].no_op.answer
     assert noop is not None
     assert noop(node, ["sort", "l"]) == ["1", "2"]
     assert noop(node, ["sort", "l", "STORE", "out"]) is NotImplemented

@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import RaftNode
-from pyraft_fast._commands.spec import SPECS, CommandSpec, Source
+from pyraft_fast._commands.declarations import Source
+from pyraft_fast._commands.signed_names import with_signature
+from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.syntax import NO_KEYS, UNLIMITED, Keys, keys_of, limits_of
 from pyraft_fast._server.clients.features import (
     connection_commands,  # the last module with commands
@@ -77,7 +79,7 @@ def test_source_does_not_depend_on_a_handlers_module(node: FakeNode) -> None:
     table = node.worker.table
     node.worker.handler.update(get=[handler, "r", 1, 1], fetch=SPECS["get"].entry)
     replaced, alias = table.resolve("get"), table.resolve("fetch")
-    assert (replaced.source, replaced.keys, replaced.summary) == (
+    assert (replaced.source, replaced.keys, replaced.docs.summary) == (
         Source.HANDLER,
         ONE,
         "Replaces GET.",
@@ -85,6 +87,22 @@ def test_source_does_not_depend_on_a_handlers_module(node: FakeNode) -> None:
     assert replaced.categories == SPECS["get"].categories | {"custom"}
     assert (alias.source, alias.alias_of, alias.is_built_in) == (Source.BUILT_IN, "get", False)
     assert table.resolve("set") is SPECS["set"]
+
+
+def test_replacing_handler_inherits_only_docs_and_permissions(node: FakeNode) -> None:
+    node.worker.handler["lpop"] = [lambda node, words: None, "we", 1, 2]
+    replaced, ours = node.worker.table.resolve("lpop"), SPECS["lpop"]
+    assert (replaced.docs, replaced.accesses) == (ours.docs, ("RW",))
+    assert ours.no_op.answer and ours.grouping.repeatable and not ours.admission.grows
+    assert replaced.admission.grows and not (replaced.no_op.answer or replaced.grouping.repeatable)
+
+
+def test_wrapped_commands_keep_the_one_spec(tmp_path: Path) -> None:
+    rows = dispatch_table_of(RaftNode("1", "127.0.0.1:5010", folder=tmp_path))
+    signed = rows.find_logged(0, with_signature(["set"], "shop ~shop:*")[0])
+    for command in (signed, rows.find("wait"), rows.find("acl")):
+        assert command.spec is SPECS[command.name]
+        assert command.function is not command.spec.function
 
 
 def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> None:
@@ -97,7 +115,7 @@ def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> Non
 
 def is_our_own(name: str, command: CommandSpec) -> bool:
     """Whether readers cannot look the command up in the manual of Redis or Valkey."""
-    return name.startswith("raft") or command.group == "tree" or name in OUR_OWN
+    return name.startswith("raft") or command.docs.group == "tree" or name in OUR_OWN
 
 
 def listed_commands() -> Iterator[tuple[str, str, CommandSpec]]:
@@ -107,8 +125,8 @@ def listed_commands() -> Iterator[tuple[str, str, CommandSpec]]:
             continue
         parts = {f"{name} {word}": one for word, one in command.subcommands.items()}
         for full_name, one in sorted((parts or {name: command}).items()):
-            if not full_name.endswith(" help") and not one.summary.startswith("Refused"):
-                yield command.group, full_name, one
+            if not full_name.endswith(" help") and not one.docs.summary.startswith("Refused"):
+                yield command.docs.group, full_name, one
 
 
 def page_as_it_should_be() -> str:
@@ -120,8 +138,8 @@ def page_as_it_should_be() -> str:
         if name in PROTOCOL:
             continue
         if is_our_own(name, command):
-            cell = f"{name.upper()} {command.syntax}".rstrip().replace("|", "\\|")
-            own.append(f"| `{cell}` | {command.summary} | {kind} |")
+            cell = f"{name.upper()} {command.docs.syntax}".rstrip().replace("|", "\\|")
+            own.append(f"| `{cell}` | {command.docs.summary} | {kind} |")
         else:
             groups[group][kind].append(name.upper())
 

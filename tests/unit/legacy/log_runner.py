@@ -3,7 +3,7 @@
 from typing import Any
 
 from pyraft_fast import RaftNode
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.declarations import declared
 from pyraft_fast._store.agreement import Agreement, unpinned
 
 NOW_MS = 1_800_000_000_000
@@ -26,7 +26,8 @@ class LogRunner:
         self.time_ms += 1
         self.node.store.begin(self.time_ms)
         function = self.node.get_handler_func(unpinned(words[0]))
-        applied = None if self.is_called else declared(function).applied
+        method = declared(function).method
+        applied = None if self.is_called or method is None else method.applied
         return (applied or function)(self.node, list(words))
 
     def state(self) -> dict[str, Any]:

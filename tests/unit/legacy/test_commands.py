@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.declarations import declared
 from pyraft_fast._store.agreement import Agreement, HandlerVersion
 from tests.unit.legacy.log_runner import NOW_MS, LogRunner
 from tests.unit.machines.orders import Orders, SoldOut, Stock

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.declarations import declared
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Changed, Config, Forgotten, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.ready.schedule import Run

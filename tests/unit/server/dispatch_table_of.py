@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from pyraft_fast._server.clients.features.connection_commands import COMMANDS
+from pyraft_fast._server.clients.features.connection_commands import variants
 from pyraft_fast._server.dispatch.table import DispatchTable
 from tests.unit.server.lone_versions import versions_of
 
 
 def dispatch_table_of(host: Any) -> DispatchTable:
-    return DispatchTable(host, versions_of(host), COMMANDS, lambda *_: None)
+    return DispatchTable(host, versions_of(host), variants(), lambda *_: None)

@@ -146,6 +146,11 @@ class SharedInterpreter(WholeHeapInterpreter):
         self.level = level
         super().__init__(memory_bytes_max)
 
+    @property
+    def script_count(self) -> int:
+        """How many compiled scripts it keeps."""
+        return len(self._images)
+
     def _open(self, bytes_max: int, steps_max: int, too_long: bytes) -> None:
         state = LuaState(bytes_max, steps_max, too_long, self.level >= rules.METERED_SCRIPTS, False)
         state.open_libraries()

@@ -11,9 +11,10 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._commands.acl.permissions import READS
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import users_of
-from pyraft_fast._commands.spec import READS, built_in
+from pyraft_fast._commands.spec import built_in
 from pyraft_fast._output.escapes import unescaped
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
 from pyraft_fast._server.clients.browsing.values import MORE, describe, name_of

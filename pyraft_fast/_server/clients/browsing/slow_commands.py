@@ -44,7 +44,7 @@ def rows_of(
 def _key(spec: CommandSpec, words: list[str], user: User) -> str:
     """Return a command's first key, or "" if it has none that the user may see."""
     # For ACL rules, a machine's name is its key. A program's key may be a `session_token`.
-    if spec.machine or SECRET_NAME.search(spec.syntax):
+    if spec.machine or SECRET_NAME.search(spec.docs.syntax):
         return ""
     try:
         keys = spec.keys_in(words)

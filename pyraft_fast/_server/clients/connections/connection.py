@@ -121,7 +121,7 @@ def _kind_of_source(source: object) -> int:
         return WRITE
     if command.read:
         return READ
-    return WRITE if command.spec.needs_data else FREE
+    return WRITE if command.spec.admission.needs_data else FREE
 
 
 class Mode(Protocol):

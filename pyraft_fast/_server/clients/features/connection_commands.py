@@ -1,7 +1,7 @@
 """Commands whose handlers need the connection, such as HELLO, SELECT, MULTI and CLIENT.
 
-`COMMANDS` also gathers those of the neighbouring modules. Its decorator takes a command's syntax,
-the Redis version that introduced it, a summary, and the flags of `_commands.spec.CommandSpec`.
+`COMMANDS` also gathers those of the neighbouring modules. `_commands.definitions` explains its
+decorator.
 
 Each handler takes the connection and the words, and returns a reply value. Most affect later
 commands, so they run only after all earlier commands of the connection are answered. A dict with
@@ -10,17 +10,20 @@ the key "quit_after_send" sends its value, and then closes the connection.
 Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from pyraft_fast._commands.acl.commands import COMMANDS as ACL
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin import copies
 from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast._commands.blocking import Unblocked
-from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, CommandSpec, sub
+from pyraft_fast._commands.definitions import Commands, sub
+from pyraft_fast._commands.documentation import INDIRECT
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.syntax import UNLIMITED
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients.connections.connection import (
     REPLY_OFF,
@@ -58,10 +61,8 @@ COMMANDS: Final = Commands("connection")
 for _name in ("ping", "echo", "readonly", "readwrite"):
     COMMANDS[_name] = base_worker.COMMANDS[_name]
 
-# WAIT and WAITAOF get a handler that can block the connection.
-for _name, _spec in copies.COMMANDS.items():
-    COMMANDS[_name] = replace(_spec, function=replicas.wait)
-
+COMMANDS["acl"] = ACL["acl"]
+COMMANDS.update(copies.COMMANDS)
 COMMANDS.update(subscriptions.COMMANDS)
 COMMANDS.update(monitor.COMMANDS)
 COMMANDS.update(LINKS)
@@ -165,9 +166,6 @@ def acl(connection: Connection, words: Words) -> object:
     if command is not None:
         connection.run_alone(command, words)
     return NO_REPLY
-
-
-COMMANDS["acl"] = replace(ACL["acl"], function=acl)
 
 
 @COMMANDS.connection(
@@ -606,11 +604,18 @@ CLIENT_HELP: Final = (
 )
 
 
+def variants() -> list[Variant]:
+    """The commands as a connection runs them. ACL, WAIT and WAITAOF have other handlers here."""
+    own: dict[str, Callable[..., object]] = dict.fromkeys(copies.COMMANDS, replicas.wait)
+    own["acl"] = acl
+    return [Variant(spec, own.get(name, spec.function)) for name, spec in COMMANDS.items()]
+
+
 def hidden_handlers(specs: Iterable[CommandSpec]) -> Iterator[str]:
     """A refusal for each of a program's handlers that a connection command would hide."""
     for spec in specs:
         ours = COMMANDS.get(spec.name)
-        if ours is not None and not (ours.gives_way or spec.is_wrapper):
+        if ours is not None and not (ours.admission.gives_way or spec.is_wrapper):
             yield (
                 f"clients cannot call the handler {spec.name!r}, because the node answers "
                 f"{spec.name.upper()} itself; remove the handler, or give it another name"

@@ -8,7 +8,7 @@ CALL carries a request. The handler checks the caller's rights itself, so the co
 
 from typing import Final
 
-from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.definitions import Commands
 from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.groups.interface import LINK
 from pyraft_fast._store.words import Words

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._base.limits import MONITORS_MAX
 from pyraft_fast._calling.packed_calls import as_text
+from pyraft_fast._commands.acl.permissions import ADMIN
+from pyraft_fast._commands.definitions import Commands, sub
 from pyraft_fast._commands.envelope import unwrapped
 from pyraft_fast._commands.machine_call import PROGRAM, source_of
-from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.clients.redaction import quoted, shortened, without_secret_arguments
 from pyraft_fast._server.clients.slow_log import NS_PER_US

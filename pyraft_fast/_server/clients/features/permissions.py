@@ -273,7 +273,11 @@ class Permissions:
 
         # An option such as SORT's BY reads keys by a pattern, so it needs access to all keys.
         denial = user.denial(spec, words)
-        option = denial is None and spec.pattern_option and spec.pattern_option(words)
+        option = (
+            denial is None
+            and spec.permissions.pattern_option
+            and spec.permissions.pattern_option(words)
+        )
         if option and not user.may_read_all(spec, words):
             return Denial(OPTION, 0, option)
         return denial
@@ -286,7 +290,11 @@ class Permissions:
         Returns the command and words to dispatch. Other commands are returned as they are.
         """
         spec = command.spec
-        if not (spec.runs_script or command.name == ONCE or needs_scope(spec.chosen_by(words))):
+        if not (
+            spec.permissions.runs_script
+            or command.name == ONCE
+            or needs_scope(spec.chosen_by(words))
+        ):
             return command, words
         caller = connection.caller
         envelope, inner = split_envelope(words)

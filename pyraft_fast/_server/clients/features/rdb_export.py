@@ -18,9 +18,11 @@ from itertools import islice
 from typing import BinaryIO, Final, cast
 
 from pyraft_fast._base.limits import BACKUPS_MAX, KIB
+from pyraft_fast._commands.acl.permissions import ADMIN
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.data.dump import rdb_entries
-from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.groups import not_in_groups
 from pyraft_fast._native._resp import encode
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._rdb.files import Entry, Key, write_file

@@ -94,12 +94,14 @@ class StartupAccess:
         # an entry that its program cannot run.
         if self._roles.current.serving:
             is_stuck = bool(self._stall)  # it may never catch up without an operator
-            return self.has_copy and (spec.harmless or (is_stuck and spec.leaderless))
+            return self.has_copy and (
+                spec.admission.harmless or (is_stuck and spec.admission.leaderless)
+            )
         if not self.has_copy:  # it has never caught up, so it knows no users to check against
-            return spec.harmless
+            return spec.admission.harmless
 
         # A node that reaches no leader cannot learn more, so it runs what concerns itself alone.
-        return is_local_read or spec.harmless or spec.leaderless
+        return is_local_read or spec.admission.harmless or spec.admission.leaderless
 
     def refusal(self) -> tuple[RaftException, float]:
         """The error for other commands, and how long they wait for the node to catch up."""

@@ -12,7 +12,8 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._base.limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
-from pyraft_fast._commands.spec import SPECS, Commands
+from pyraft_fast._commands.definitions import Commands
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients.connections.connection import Connection
@@ -346,7 +347,7 @@ def _out_of_place(name: str, words: Words) -> RaftException:
     """Redis' error for a command that a subscriber may not send."""
     ours = SPECS.get(name)
     # Redis names a command with subcommands as in `config|get`. We tell those by their syntax.
-    if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
+    if ours is not None and ours.docs.syntax.startswith(("subcommand", "[subcommand", "<")):
         name = "|".join(words[:2]).lower()[:128]
     text = (
         f"Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "

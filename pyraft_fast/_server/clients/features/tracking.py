@@ -122,7 +122,7 @@ class TrackedClient:
             self.tracking.record(self, keys_of(words))
             return function(node, words)
 
-        is_script = command.spec.runs_script
+        is_script = command.spec.permissions.runs_script
         tracked = partial(self.run_script, function) if is_script else run
         return command.as_read(tracked, has_limits=True)  # the gate has yet to check its words
 

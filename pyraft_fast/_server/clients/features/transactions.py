@@ -113,7 +113,7 @@ class Transaction(Requester):
         try:
             if command.connection and command.name == "exec":
                 return self._exec()
-            if not (command.connection and command.spec.in_multi):
+            if not (command.connection and command.spec.admission.in_multi):
                 self._add(command.whole, words)  # no command waits inside a transaction
                 connection.reply(QUEUED)
             elif connection.waiting:
@@ -163,7 +163,7 @@ class Transaction(Requester):
         """Turn a command about the connection or the node into a read, to run at its position."""
         if command.name == SELECT and command.connection:
             return self._select(command, words)
-        if not (command.at_once or command.spec.chosen_by(words).inline):
+        if not (command.at_once or command.spec.chosen_by(words).admission.inline):
             raise CommandError("Command not allowed inside a transaction")
         function = command.function
         subject = self.connection if command.connection else self._front.host
@@ -454,9 +454,9 @@ def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int
     for command, words in commands:
         spec = command.spec
         context = inside(host, database_of(command.target))
-        if spec.price is not None and not spec.pages and spec.group != "geo":
+        if spec.charges.price is not None and not spec.charges.pages and spec.docs.group != "geo":
             named = [spec.alias_of or spec.name, *words[1:]]
-            steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)
+            steps += min(spec.charges.price(context, named, None), COMMAND_STEPS_MAX)
     return steps
 
 

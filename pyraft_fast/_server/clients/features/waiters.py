@@ -35,9 +35,10 @@ from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakSet
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.declarations import Source
 from pyraft_fast._commands.envelope import make_envelope, session_name, unwrapped, wrap
 from pyraft_fast._commands.machine_call import with_words
-from pyraft_fast._commands.spec import Source
+from pyraft_fast._commands.signed_names import without_signature
 from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._native._raw_text import decode_raw, has_raw
 from pyraft_fast._output.loggers import get_logger
@@ -189,7 +190,7 @@ class Waiter(ParkedReply):
         """Whether an answer holds elements that its command knows how to put back."""
         if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
             return False
-        return self.command.spec.give_back is not None
+        return self.command.spec.blocking.give_back is not None
 
 
 class WaiterCall(Call):
@@ -457,11 +458,11 @@ class Waits:
 
     def give_back(self, waiter: Waiter, value: object) -> None:
         """Put back the elements that were taken for a caller that has gone."""
-        words_of = waiter.command.spec.give_back
+        words_of = waiter.command.spec.blocking.give_back
         if words_of is None:
             return
         target = waiter.worker_offset
-        for words in words_of(waiter.cmd, decode_raw(value)):
+        for words in words_of(without_signature(waiter.cmd), decode_raw(value)):
             # Further tables of handlers have no RAFT.ONCE.
             self._put_back(words if target > 0 else wrap(self._new_envelope(), words), target)
 

@@ -396,7 +396,7 @@ def test_a_timer_whose_write_waits_is_told_that_it_cannot() -> None:
 def test_a_timer_is_never_tried_on_the_node_that_calls_it() -> None:
     """Followers call overdue timers too, so slow ones would hold up every node."""
     table = Bench(Patient).node.worker.table
-    assert table.resolve("patient.timers").noop is None
+    assert table.resolve("patient.timers").no_op.answer is None
 
 
 def test_an_edited_timer_needs_a_time_zone_and_stops_no_node(monkeypatch) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from pyraft_fast import Machine, Node, write
 from pyraft_fast._commands.blocking import PendingRead
-from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.declarations import declared
 from pyraft_fast._store.agreement import Agreement, HandlerVersion
 from pyraft_fast.errors import ConfigError, InvalidCursor, TryAgain, Uncertain
 from pyraft_fast.machines._changes import Change, Changes

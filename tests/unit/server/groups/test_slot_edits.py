@@ -130,7 +130,7 @@ def test_keys_arrive_as_they_are_whatever_is_written_meanwhile(groups, monkeypat
 def test_a_key_is_copied_once_however_it_is_edited(groups):
     (source, target), rng = groups, Random(1)
     assert {line.split()[0] for line in EDITED} >= {
-        name for name, one in SPECS.items() if one.repeatable
+        name for name, one in SPECS.items() if one.grouping.repeatable
     }
     fill(source)
     source.router.touched.round_ended()

@@ -11,7 +11,9 @@ import pytest
 from pyraft_fast import RaftNode, raft
 from pyraft_fast._base.serialization import packb
 from pyraft_fast._commands.admin.shared_settings import SHARE
-from pyraft_fast._commands.spec import READ, SPECS, WRITE, spec_for
+from pyraft_fast._commands.handlers.specs import spec_for
+from pyraft_fast._commands.spec import READ, SPECS, WRITE
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, slot_of
 from pyraft_fast._server.groups import chunks, keys
 from pyraft_fast._server.groups.backups import BackupParts
@@ -165,8 +167,8 @@ def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
 
 @pytest.mark.parametrize("handler", [lambda node, words: None, SPECS["set"].function])
 def test_handlers_whose_keys_the_nodes_have_not_agreed_on_are_refused(moving, handler):
-    spec = confined_for_log(moving[0].router, spec_for("put", handler, WRITE, 3, 3), 0)
-    run = slot_checked(moving[0].router, spec, spec.function, True)
+    put = confined_for_log(moving[0].router, Variant.of(spec_for("put", handler, WRITE, 3, 3)), 0)
+    run = slot_checked(moving[0].router, put.spec, put.function, True)
     with pytest.raises(CommandError, match="its keys are not known"):
         run(moving[0].node, ["put", "a", "1"])
 
@@ -227,7 +229,7 @@ def test_every_command_on_data_has_a_rule():
     ]
     known = {
         *uses_no_keys,
-        *(name for name, one in SPECS.items() if one.keyspace or one.group_refusal),
+        *(name for name, one in SPECS.items() if one.grouping.keyspace or one.grouping.refusal),
     }
     names = {name for name, command in SPECS.items() if command.kind in (READ, WRITE)}
     assert not {name for name in names - known if not keys.has_keys(name)}

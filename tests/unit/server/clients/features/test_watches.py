@@ -13,6 +13,7 @@ import redis
 from pyraft_fast._base.limits import WATCH_BYTES_MAX
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.variants import Variant
 from pyraft_fast._legacy.commands.entries import as_replayed
 from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.features.watches import ClientWatches
@@ -306,7 +307,8 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     """A new leader may accept it before the entry that raises the level."""
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
-        early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1, SYSTEM_TARGET, watches.WATCH)
+        watch = Variant.of(CommandSpec(watches.WATCH, do_watch))
+        early = as_replayed(watch, 1, SYSTEM_TARGET, watches.WATCH)
         early.function(node, [watches.WATCH, [1, 1, 1], ["key"], True])
     node.store.agree(Agreement(level=LEVEL_MIN))
     assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"
