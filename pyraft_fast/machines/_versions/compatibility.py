@@ -14,7 +14,9 @@ from pyraft_fast.machines._versions.command_schemas import argument_losses
 from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.labels import (
     TAGGED,
+    Labels,
     numbered,
+    possible_shifts,
     relabelings,
     replacements,
     reuses,
@@ -38,10 +40,18 @@ def field_losses(
     declared = release.labels.get(field, {})
     return [
         *_type_losses(release, field, entry, may_grow),
-        *relabelings(field, entry.labels.get(field, {}), declared),
+        *label_losses(entry, field, entry.labels.get(field, {}), declared),
         *reshapings(release, field, entry),
         *reuses(field, entry.withdrawn_from(field), declared),
     ]
+
+
+def label_losses(
+    entry: CatalogEntry, where: str, old: Labels, new: Labels, verb: str = "stored"
+) -> list[Loss]:
+    """Return a loss for each name that would, or from level 13 might, stand for other data."""
+    certain = relabelings(where, old, new, verb)
+    return possible_shifts(where, old, new) if entry.has_options and not certain else certain
 
 
 def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bool) -> list[Loss]:
@@ -140,7 +150,12 @@ def _rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> lis
 def call_losses(release: Release, command: str, entry: CatalogEntry) -> list[Loss]:
     """An enum member that callers of the stored class send by another number, if there is one."""
     old = numbered(entry.calls.get(command, {}))
-    return relabelings(command, old, release.description.calls.get(command, {}), "sent")[:1]
+    losses = label_losses(entry, command, old, release.description.calls.get(command, {}), "sent")
+    recorded = entry.history and entry.history.commands.get(command)
+    declared = release.current.commands.get(command)
+    if recorded and declared and entry.has_options:
+        losses += possible_shifts(command, recorded.answer_labels, declared.answer_labels)
+    return losses[:1]
 
 
 def shifted_calls(release: Release, command: str, entry: CatalogEntry) -> list[Loss]:
@@ -166,7 +181,7 @@ def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[Lo
     }
     new = release.description.calls.get(command, {})
     where = f"a timer for {command}"
-    problems = relabelings(where, old, new) + shifted_calls(release, command, entry)
+    problems = label_losses(entry, where, old, new) + shifted_calls(release, command, entry)
     problems += reuses(where, entry.withdrawn.get(call_key(command), {}), new)
     if release.version != entry.version:
         # A record that has lost one field and gained another may have gone from euros to cents.

@@ -207,6 +207,35 @@ def relabelings(where: str, old: Labels, new: Labels, verb: str = "stored") -> l
     ]
 
 
+def possible_shifts(where: str, old: Labels, new: Labels) -> list[Loss]:
+    """Return a loss for each enum in which a number gets another name, among other changes.
+
+    `A B` and `A X C` may differ by a rename and a new last member, or X may have been inserted.
+    An alias settles that, since it keeps the old name with its number.
+    """
+    found = []
+    for path, before in numbered(old).items():
+        after = numbered(new).get(path, {})
+        renamed = {
+            number: (name, other)
+            for name, number in before.items()
+            for other, declared in after.items()
+            if declared == number and other not in before
+        }
+        for name in before.keys() & after.keys():
+            renamed.pop(before[name], None)
+        if len(renamed) > 1 or (renamed and {*before.values()} != {*after.values()}):
+            pairs = renamed.values()
+            finding = "would read " + ", ".join(f"{name} as {other}" for name, other in pairs)
+            aliases = " and ".join(f"`{name} = {other}`" for name, other in pairs)
+            advice = (
+                f"if that is only a new name, end the enum with {aliases}; otherwise give new "
+                "members numbers that none has had"
+            )
+            found.append(_misread(where + path, finding, advice))
+    return found
+
+
 def replacements(where: str, old: Labels, new: Labels) -> list[Loss]:
     """Return a loss for each record in an argument that has lost one field and gained another.
 

@@ -10,9 +10,10 @@ from pyraft_fast.machines._state.containers import DefaultTable
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._versions.catalog import stores_of
+from pyraft_fast.machines._versions.compatibility import label_losses
 from pyraft_fast.machines._versions.evolution import key_losses
 from pyraft_fast.machines._versions.field_verdicts import with_remedy
-from pyraft_fast.machines._versions.labels import labels, relabelings, reuses
+from pyraft_fast.machines._versions.labels import labels, reuses
 from pyraft_fast.machines._versions.losses import strict_losses
 from pyraft_fast.machines._versions.options import layout_losses, options_in, recorded_options
 from pyraft_fast.machines._versions.schema import TABLE, record_fields, stored_type
@@ -199,7 +200,7 @@ def _converter_losses(transition: Transition, name: str) -> list[str]:
             )
     # Even if the types fit, an enum member may have another number now, or have taken the
     # number of one that was rolled back.
-    misread = relabelings(source, entry.labels.get(source, {}), names)
+    misread = label_losses(entry, source, entry.labels.get(source, {}), names)
     misread += reuses(source, entry.withdrawn_from(source), names)
     own = options_in(parameter.codec, "[]" if is_table else "")
     misread += layout_losses(source, recorded_options(entry, source, own), own)

@@ -1,8 +1,9 @@
 """Edits that are no small changes are refused, and the line that the refusal names helps."""
 
+import re
 import sys
 from dataclasses import field, make_dataclass
-from enum import IntEnum, StrEnum
+from enum import Enum, IntEnum, StrEnum
 from importlib import import_module
 from ipaddress import IPv4Address
 from itertools import count
@@ -14,11 +15,11 @@ import msgspec
 import pytest
 from pydantic import create_model
 
-from pyraft_fast import Index, Stored, Timers, converts, write
+from pyraft_fast import Index, Stored, Timers, converts, read, write
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.releases import account, advised_line, holding, release
+from tests.unit.machines.releases import account, advised_line, holding, release, renting
 
 
 def refusal_of(bench):
@@ -339,3 +340,44 @@ def test_a_running_release_goes_on_although_its_catalog_records_less(program):
         for _ in range(2):
             bench = Bench(kind, before=bench).migrate()
             assert bench.lineage.entry.has_options
+
+
+# Numbered members whose names change
+
+
+def holding_member(members, name):
+    kind = Enum("Kind", members)
+    return holding(kind, kind[name])
+
+
+@pytest.mark.parametrize(("old", "new"), [("A B", "A X C"), ("A B C", "A X"), ("A B C", "A X Y")])
+def test_a_rename_among_other_edits_of_an_enum_needs_an_alias(old, new):
+    before = holding_member(old, "B")
+    refusal = refusal_of(following(before, Enum("Kind", new)))
+    assert "t[] would read B as X" in refusal
+
+    members = {member.name: member.value for member in Enum("Kind", new)}
+    members |= {alias: members[name] for alias, name in re.findall(r"`(\w) = (\w)`", refusal)}
+    aliased = following(before, Enum("Kind", members)).migrate()
+    assert aliased(lambda m: m.t["a"].name) == "X"
+    following(aliased, Enum("Kind", new)).migrate()
+
+
+@pytest.mark.parametrize("new", ["A X", "A B C", {"A": 1, "B": 2, "X": 2, "C": 3}])
+def test_one_rename_or_a_new_last_member_needs_no_alias(new):
+    after = following(holding_member("A B", "B"), Enum("Kind", new)).migrate()
+    assert after(lambda m: m.t["a"].value) == 2
+
+
+def answering(members):
+    def get(self): ...
+
+    get.__annotations__ = {"return": Enum("Kind", members)}
+    return machine({"n": int}, {"n": 0, "get": read(get)})
+
+
+@pytest.mark.parametrize("made", [renting, answering])
+def test_a_possible_insertion_is_refused_in_a_call_too(made):
+    before = Bench(made("A B")).migrate()
+    before(lambda m: setattr(m, "n", 1))
+    assert "would read B as X" in refusal_of(Bench(made("A X C"), before=before))
