@@ -217,7 +217,7 @@ class Evolution:
         if "None" not in new or not part.startswith("."):
             return
         for other in gone:
-            problem = f"this release removes {where}{other}, but {path} is still None"
+            problem = f"{where}{other} would be removed, but {path} is still None"
             advice = (
                 f"fill it first, or give it its default again if it does not replace {other[1:]}"
             )

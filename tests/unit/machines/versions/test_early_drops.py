@@ -55,8 +55,10 @@ def test_a_drop_beside_a_new_field_is_refused_by_the_check_and_by_a_node(old):
 def test_the_last_step_is_refused_until_every_item_is_filled(old, drops):
     added = deployed(old, EUROS, CENTS).migrate()
     added(lambda m: m.t.update(b={"euros": 2, "cents": 200}))
-    with pytest.raises(CommandError, match=r"cents is still None, as in t\['a'\]; fill it first"):
+    with pytest.raises(CommandError) as refusal:
         deployed(added, ("cents", int | None), drops=drops).migrate()
+    problem = "m.t[].euros would be removed, but t[].cents is still None, as in t['a']"
+    assert f"{problem}; fill it first" in str(refusal.value)
 
     # With its default, the field may well be None. The plan shows it if no item has a value.
     for key, is_shown in ("c", False), ("b", True):
