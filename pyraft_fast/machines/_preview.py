@@ -28,6 +28,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._classes.timers import Timer
+from pyraft_fast.machines._classes.typed_keys import typed_key
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.models import aliases_of
 from pyraft_fast.machines._values.traits.contents import holds_secret
@@ -133,7 +134,7 @@ def _look_up(table: Any, text: str) -> list[Any]:
     keys = []
     for word in (name, text):
         with suppress(msgspec.DecodeError, ValueError):
-            keys.append(table.key_form.read(word))
+            keys.append(typed_key(table.key_form, word))
     if not keys:
         raise CommandError(
             f"the keys of {table.store_name} are {table.key_form.title}; "

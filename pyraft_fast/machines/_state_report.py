@@ -24,6 +24,7 @@ from pyraft_fast._store.words import Words, option, positive, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.timer_table import TimerTable
+from pyraft_fast.machines._classes.typed_keys import typed_key
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -131,7 +132,7 @@ def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[st
         keys = map(table.key_of, _names(table, min(offset, count), min(offset + count_max, count)))
     else:
         try:
-            key = table.key_form.read(item)
+            key = typed_key(table.key_form, item)
         except msgspec.DecodeError, ValueError:
             raise CommandError(
                 f"the keys of {table.store_name} are {table.key_form.title}"

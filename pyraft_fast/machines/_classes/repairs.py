@@ -26,6 +26,7 @@ from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.repair_values import Merger, check_names
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._classes.timer_table import TimerTable
+from pyraft_fast.machines._classes.typed_keys import typed_key
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.conversions.state import noting
@@ -109,7 +110,8 @@ class RepairedField:
             return key
         key_form = self.table.key_form
         try:
-            return self.table.name_of(self.table.key_of(key) if is_name else key_form.read(key))
+            value = self.table.key_of(key) if is_name else typed_key(key_form, key)
+            return self.table.name_of(value)
         except MISFITS:
             raise CommandError(f"the keys of {self.title} are {key_form.title}") from None
 

@@ -144,6 +144,24 @@ def test_each_kind_of_value_is_set(cluster: Cluster) -> None:
     assert cluster[Shop].left() == pytest.approx({"short": 10, "long": 100}, abs=0.5)
 
 
+def test_a_named_tuple_in_a_key_may_be_spelled_as_sql_prints_it() -> None:
+    class Plan(Machine):
+        rooms: dict[Spot, int]
+        desks: dict[tuple[str, Spot | None], int]
+
+        @read
+        def both(self) -> tuple[dict[Spot, int], dict[tuple[str, Spot | None], int]]:
+            return self.rooms, self.desks
+
+    with Cluster(Plan, nodes=1) as cluster:
+        assert repair(cluster, "set", "plan", "rooms", '{"y": 2, "x": 1}', "5")[0] == 0
+        assert repair(cluster, "set", "plan", "desks", '["a", {"x": 3, "y": 4}]', "6")[0] == 0
+        assert cluster[Plan].both() == ({Spot(1, 2): 5}, {("a", Spot(3, 4)): 6})
+        assert "5" in str(cluster.send("raft.state", "plan", "rooms", "item", '{"x": 1, "y": 2}'))
+        with pytest.raises(CommandError, match="the keys of"):
+            repair(cluster, "set", "plan", "rooms", '{"x": 1, "z": 2}', "5")
+
+
 def test_a_copy_shows_that_it_replaces_a_secret(cluster: Cluster) -> None:
     source = stored(cluster, "shop")
     _, said = repair(cluster, "set", "shop", "users", "ann", '{"age": 7}')
