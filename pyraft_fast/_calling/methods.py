@@ -24,6 +24,7 @@ from typing import Any
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling import blocked_threads
 from pyraft_fast._commands.machine_call import PROGRAM, machine_call, with_words
+from pyraft_fast._native._keyspace import storable
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class
@@ -105,6 +106,7 @@ def _make_method(
     """Build the proxy's function for one method, with the method's name and signature."""
     name = method.name
     answer = method.answer
+    is_write = method.is_write
 
     # A parameter's `form` is the codec for its type, and `word` encodes one argument with it.
     encoders = [parameter.form.word for parameter in method.parameters]
@@ -118,6 +120,8 @@ def _make_method(
             words = method.words(args, kwargs)
         else:
             words = [name, *map(operator.call, encoders, args)]
+        if is_write and not storable(words):
+            method.check_loggable(words)
 
         # Pass on the OpenTelemetry context, if the program has imported that library. PROGRAM lets
         # a node in this process hand over the very objects that a read returns. The mark is not

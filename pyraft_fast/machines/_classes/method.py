@@ -10,11 +10,15 @@ A client uses its `Method` to turn `orders.add("a", amount=3)` into the words
 import inspect
 from collections import defaultdict
 from collections.abc import Callable, Mapping
+from itertools import chain, repeat
 from typing import Any, NamedTuple
 
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.machines._classes.machine import with_fresh_defaults
 from pyraft_fast.machines._values.arguments import ArgumentIntake, WordReader
 from pyraft_fast.machines._values.messages import WrongArgument
+from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -141,6 +145,16 @@ class Method(NamedTuple):
         except TypeError as error:
             raise WrongArgument(f"{self.name}: {error}") from None
 
+    def check_loggable(self, words: list[Any]) -> None:
+        """Raise WrongArgument for the word of an argument that the log cannot hold."""
+        for word, form in zip(words[1:], chain(self.forms, repeat(self.forms[-1])), strict=False):
+            try:
+                encode(word)
+            except OverflowError:
+                raise WrongArgument(f"{form.where} has an int of more than 64 bits") from None
+            except UnicodeEncodeError:
+                raise WrongArgument(f"{form.where} has a str with a lone surrogate") from None
+
     def words(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], is_stored: bool = False
     ) -> list[Any]:
@@ -151,7 +165,9 @@ class Method(NamedTuple):
         keyword-only one gets all remaining defaults too. Any other timer stores no defaults, and
         gets those of the release that runs it.
         """
-        has_valid_count = self.least <= len(args) <= (self.most or len(args))
+        # In an old entry, a method without parameters ignores any arguments.
+        takes_any = self.more is not None or not (self.most or entry_allows(WHOLE_VALUES))
+        has_valid_count = self.least <= len(args) and (takes_any or len(args) <= self.most)
         if kwargs or self.keywords or not has_valid_count:  # binding is slow, so we avoid it
             bound = self.bind(args, kwargs)
             args = bound.args

@@ -8,7 +8,7 @@ validated, in one of two ways:
 - A Python caller's instance has been through the validators already. We rebuild it as it was, and
   run them on a copy. They may refuse it, but cannot add the tax to a price twice.
 
-A model's instance is recognized by the entry GIVEN in its data, which carries its
+An instance is recognized by the entry GIVEN in its data, which carries a model's
 `model_fields_set`. Stored data and answers have that entry only if some field is not set.
 
 To rebuild an instance, we lift its fields with INNER_ARGUMENT, which checks no limits. Then
@@ -27,7 +27,7 @@ import msgspec
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast._native._entry_level import entry_allows
-from pyraft_fast._store.rules import EXACT_TYPES
+from pyraft_fast._store.rules import EXACT_TYPES, WHOLE_VALUES
 from pyraft_fast.machines._values import (
     hooks,
     loaded_attributes,
@@ -58,7 +58,7 @@ NAMES: Final = list[str]
 
 
 class PydanticCodec(RecordCodec):
-    """The codec of a pydantic dataclass, and the base of that for models."""
+    """The base of the codecs for models and dataclasses."""
 
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         if purpose.is_shown and models.has_own_output(type(value)):
@@ -77,14 +77,15 @@ class PydanticCodec(RecordCodec):
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
 
-        # A dataclass has no GIVEN. Its data count as an instance if they have every field, apart
+        # Without GIVEN, a dataclass's data count as an instance if they have every field, apart
         # from those with `Stored(missing=...)`, which the caller's release may not have yet. They
         # also count if a field at any depth is renamed (`takes_stored_names`): a Python caller then
         # sends the stored names, which pydantic could not read.
         names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
         if purpose.is_timer:  # its instance lacks the fields that the class has gained
             names &= {field.stored_name for field, _ in self.fields if field.is_required}
-        is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
+        sent = self.by_name(data).keys()
+        is_instance = GIVEN in sent or names <= sent or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:
             return self._validated(data)
 
@@ -106,6 +107,16 @@ class PydanticCodec(RecordCodec):
                 if field.missing is not msgspec.UNSET and _is_needed(self.cls, field.name):
                     data.setdefault(field.name, plain(codec.lower(field.missing, SHOW)))
         return validation.validated(pydantic_internals.validator_of(self.cls), data)
+
+
+class Dataclass(PydanticCodec):
+    """A pydantic dataclass. It does not know which fields are set, so its GIVEN is empty."""
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        data = super().lower(value, purpose)
+        if purpose.is_call and type(value) is self.cls and entry_allows(WHOLE_VALUES):
+            data[GIVEN] = []
+        return data
 
 
 def _is_needed(cls: Any, name: str) -> bool:

@@ -25,7 +25,9 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import ValidationError
 
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs import GIVEN, Codec, RecordCodec
 from pyraft_fast.machines._values.plain import decode, encode
@@ -46,6 +48,7 @@ type FieldName = str | int  # a position, in a record that is stored like a tupl
 type Fields = dict[FieldName, Any]
 type Original = tuple[RecordCodec, Any, Fields]  # a fetched record with its unknown fields
 NOT_STORABLE: Final = (ValidationError, TypeError, ValueError, OverflowError)
+ABSENT: Final = b""  # in place of the encoded value of a field that a record lacks
 # The three fates of an unknown field in a new record, as the warning words them.
 LOST: Final = "is missing from it"
 FROM_KEY: Final = "comes from the item that it replaces"
@@ -91,12 +94,15 @@ def lacking_fields(record: Record) -> list[tuple[RecordField, Codec]]:
     """Return the fields of a Python caller's record that its class seems not to have.
 
     Senders fill in their own defaults, except in raw input for pydantic, and except for a model's
-    None that stands for "not given".
+    None that stands for "not given". They list the optional keys that a TypedDict leaves out.
     """
     codec = record.codec
     is_instance = GIVEN in record.data or not models.is_validated(codec.cls)
     if record.value is None or not is_instance:
         return []
+    if type(record.value) is dict and entry_allows(WHOLE_VALUES):
+        omitted = record.data.get(GIVEN, ())
+        return [pair for pair in record.lacking if pair[0].stored_name not in omitted]
     return [
         (field, inner)
         for field, inner in record.lacking
@@ -117,6 +123,8 @@ def omit_lacking(value_type: ValueType, sent: Any, data: Any, value: Any) -> Any
                 record.data.pop()
             else:
                 record.data.pop(field.stored_name, None)
+                if type(record.value) is dict and field.name not in record.value:
+                    record.data[GIVEN].remove(field.stored_name)
     return data
 
 
@@ -128,7 +136,7 @@ def _values_of(value_type: ValueType, stored: bytes, cls: type, name: str) -> Co
     """Count the encoded values of one field, in all records of a class within a stored item."""
     records = records_in(value_type.codec, decode(stored), value_type.fetch(stored))
     found = (record.codec.by_name(record.data) for record in records if record.codec.cls is cls)
-    return Counter(encode(entries[name]) for entries in found if name in entries)
+    return Counter(encode(entries[name]) if name in entries else ABSENT for entries in found)
 
 
 class UnknownFields:
@@ -184,7 +192,9 @@ class UnknownFields:
         """Remember the defaults of the fields that an older caller's record has come without."""
         for field, codec in lacking_fields(record):
             with suppress(*NOT_STORABLE):
-                default = encode(codec.lower(_field_of(record.value, field), ENCODE))
+                default = ABSENT
+                if type(record.value) is not dict or field.name in record.value:
+                    default = encode(codec.lower(_field_of(record.value, field), ENCODE))
                 self._made_up.setdefault((record.codec.cls, field.stored_name), set()).add(default)
 
     def note_plain(self, value_type: ValueType, value: Any) -> None:
@@ -237,7 +247,7 @@ class UnknownFields:
         for (cls, name), defaults in self._made_up.items():
             if cls in value_type.traits.all_classes:
                 had, has = (_values_of(value_type, stored, cls, name) for stored in (old, new))
-                if had - has and not defaults.isdisjoint(has - had):
+                if (had - has).keys() - {ABSENT} and not defaults.isdisjoint(has - had):
                     raise TypeError(
                         f"the caller's {cls.__name__} lacks the field {name!r}, whose stored value "
                         "would be overwritten: upgrade the caller, or let it fetch the record and "

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import InitVar, dataclass, field, make_dataclass, replace
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Any, ClassVar, NamedTuple, TypedDict
+from typing import Annotated, Any, ClassVar, NamedTuple, NotRequired, TypedDict
 from uuid import UUID, uuid4
 
 import attrs
@@ -15,7 +15,7 @@ import msgspec
 import pydantic
 import pytest
 
-from pyraft_fast import Machine, Table, read, write
+from pyraft_fast import Machine, Table, Timers, read, write
 from pyraft_fast._calling.methods import Calls
 from pyraft_fast._commands.machine_call import REMOTE, machine_call
 from pyraft_fast.errors import CommandError
@@ -360,6 +360,49 @@ def test_an_old_clients_own_record_overwrites_no_newer_field(library: str) -> No
         assert cluster[made].get("b") == [new(name="di")]
 
 
+def test_an_old_clients_pydantic_dataclass_overwrites_no_newer_field() -> None:
+    shout = pydantic.field_validator("name")(lambda name: f"{name}!")
+    old, new = (
+        pydantic.dataclasses.dataclass(dataclass_of(fields, namespace={"shout": shout}))
+        for fields in (OLD, NEW)
+    )
+    with Cluster(made := seats(new), nodes=1) as cluster:
+        cluster[made].put("a", [new(name="ann", phone="555")])
+        client = client_of(cluster, seats(old))
+        with pytest.raises(CommandError, match="Booking lacks the field 'phone'"):
+            client.put("a", [old(name="anne")]).get()
+
+        client.add("a", old(name="bob")).get()
+        assert cluster[made].get("a") == [new(name="ann", phone="555"), new(name="bob")]
+        cluster[made].put("a", [{"name": "cy"}])
+        assert cluster[made].get("a") == [new(name="cy")]
+
+
+@pytest.mark.parametrize("name", [str, Annotated[str, pydantic.AfterValidator(str.strip)]])
+def test_only_a_caller_that_knows_an_optional_key_can_remove_it(name: Any) -> None:
+    keys = {"name": name, "note": NotRequired[str]}
+    old, new = TypedDict("Booking", keys), TypedDict("Booking", keys | {"phone": NotRequired[str]})
+    with Cluster(made := seats(new), nodes=1) as cluster:
+        cluster[made].put("a", [{"name": "ann", "note": "vip", "phone": "555"}])
+        client = client_of(cluster, seats(old))
+        (fetched,) = client.get("a").get()
+        with pytest.raises(CommandError, match="Booking lacks the field 'phone'"):
+            client.put("a", [fetched | {"name": "anne"}]).get()
+
+        del fetched["note"]
+        client.put("a", [fetched]).get()
+        client.add("a", {"name": "bob"}).get()
+        assert cluster[made].get("a") == [{"name": "ann", "phone": "555"}, {"name": "bob"}]
+
+        for remove in (
+            lambda: cluster[made].put("a", [{"name": "ann"}]),
+            lambda: cluster.send("m.put", "a", '[{"name": "ann"}]'),
+        ):
+            cluster[made].put("a", [{"name": "ann", "phone": "555"}])
+            remove()
+            assert cluster[made].get("a") == [{"name": "ann"}]
+
+
 def test_an_old_clients_copy_overwrites_no_generated_default() -> None:
     new = dataclass_of(OLD | {"id": (UUID, field(default_factory=uuid4))})
     with Cluster(seats(new), nodes=1) as cluster:
@@ -473,13 +516,31 @@ class Clerk(Machine):
         ((9.99,), {}, "price"), ((), {"price": 9.99}, "price"), ((Decimal("NaN"),), {}, "price"),
         ((object(),), {}, "price"), ((), {}, "price"), ((1,), {"sate": None}, "sate"),
         ((1, PrivateSeat(1)), {}, "seat"), ((1, labelled(Seat(1))), {}, "seat"),
-        ((1, None, {2}), {}, "tags"), (([],), {}, "price"),
+        ((1, None, {2}), {}, "tags"), (([],), {}, "price"), ((1, Seat(2**64)), {}, "seat"),
+        ((1, None, 0, -(2**63) - 1), {}, "tags"), ((1, None, "\ud83d"), {}, "tags"),
     ],
 )  # fmt: skip
 def test_a_wrong_argument_is_a_command_error(args: Any, kwargs: Any, parameter: str) -> None:
     with Cluster(Till, nodes=1) as cluster, pytest.raises(CommandError) as raised:
         cluster[Till].sell(*args, **kwargs)
     assert str(raised.value).startswith("till.sell: ") and parameter in str(raised.value)
+
+
+def test_a_write_without_parameters_takes_no_arguments() -> None:
+    class Bell(Machine):
+        timers: Timers
+
+        @write
+        def ring(self) -> None: ...
+
+        @write
+        def arm(self) -> None:
+            self.timers.after(1).ring(3)
+
+    with Cluster(Bell, nodes=1) as cluster:
+        for call in (cluster[Bell].arm, lambda: cluster[Bell].ring(3)):
+            with pytest.raises(CommandError, match="ring: too many positional arguments"):
+                call()
 
 
 def test_a_huge_int_is_not_rounded_to_a_float_argument() -> None:

@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.building.annotated import build_annotated
 from pyraft_fast.machines._values.building.builder import Builder
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.hints import scope_of
-from pyraft_fast.machines._values.model_codecs import Model, PydanticCodec
+from pyraft_fast.machines._values.model_codecs import Dataclass, Model
 from pyraft_fast.machines._values.pydantic_internals import EXTRA
 from pyraft_fast.machines._values.rare_codecs import OpenDict
 
@@ -121,7 +121,7 @@ def _without_fields(builder: Builder, cls: Any, has_extra_items: bool) -> Record
     codec_class = OpenDict if has_extra_items else RecordCodec
     if models.is_validated(cls):
         pydantic_internals.check_pydantic()
-        codec_class = builder.model_codec if is_model else PydanticCodec
+        codec_class = builder.model_codec if is_model else Dataclass
     codec = codec_class(cls, builder.rebuilder(cls))
 
     config = getattr(cls, "__struct_config__", None)  # of a msgspec `Struct`

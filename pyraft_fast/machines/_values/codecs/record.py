@@ -225,7 +225,7 @@ class RecordCodec(RecordLowering):
 def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) -> None:
     """Give a field that the data lack its default. Raises ValidationError if it is required."""
     if purpose.takes_notes:
-        purpose.lacks_default |= field.has_default
+        purpose.lacks_default |= field.has_default or (purpose.is_call and not field.is_required)
         purpose.lacks_generated |= field.is_generated
 
     # A pass with `is_probe` only asks whether the program's factory would run. The note above is

@@ -74,6 +74,8 @@ class RecordLowering(RecordLayout):
             self.lower_extras(value, data, purpose)
         if self._is_model and (purpose.is_call or self._has_unset(value, purpose)):
             data[GIVEN] = self._given(value)
+        elif purpose.is_call and self._class is dict and len(data) < len(self._bound_fields):
+            self.mark_omitted(data)
         if self._class is dict and purpose.is_exact:
             losses.check_undeclared(self.cls, value.keys() - self._blank.keys(), purpose)
         # A converter gets a timer's arguments as plain data, which look like a TypedDict's value.
@@ -96,6 +98,13 @@ class RecordLowering(RecordLayout):
             # with.
             purpose.unknown_fields.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
+
+    def mark_omitted(self, data: dict[str, Any]) -> None:
+        """List the keys that a TypedDict leaves out, or a node would take its class for older."""
+        names = [bound.stored_name for bound in self._bound_fields if not bound.field.is_required]
+        omitted = [name for name in names if name not in data]
+        if omitted and entry_allows(WHOLE_VALUES):
+            data[GIVEN] = omitted
 
     def _given(self, model: Any) -> list[str]:
         """The stored names of a model's fields that are set."""
