@@ -43,11 +43,13 @@ from pyraft_fast._consensus.membership import drill, rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
 from pyraft_fast._consensus.membership.former_cluster import FormerCluster
+from pyraft_fast._consensus.membership.founding import Bootstrap, Join
 from pyraft_fast._consensus.membership.id_claims import IdClaims
 from pyraft_fast._consensus.membership.idle_data import refusal_to_found
-from pyraft_fast._consensus.membership.join import Bootstrap, Join, Joiner, Probe, ProbeReply
+from pyraft_fast._consensus.membership.join import Joiner
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
 from pyraft_fast._consensus.membership.other_hosts import refuse_strangers
+from pyraft_fast._consensus.membership.probes import Probe, ProbeReply
 from pyraft_fast._consensus.membership.relocation import Relocation
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of

@@ -7,7 +7,7 @@ This package keeps the assumptions true, or refuses the node that would break th
 
 Founding. As section 4.4 recommends, one node creates a log whose first entry makes it the only
 member, and the others join through ordinary changes. The thesis leaves open who picks that node.
-Our nodes can all be started with the same list, so they pick it themselves (`join`):
+Our nodes can all be started with the same list, so they pick it themselves (`founding`):
 
     nodes 1, 2, 3   probe each other: all are new, and all have the list 1, 2, 3
     node 1          has the smallest id, and founds a cluster that expects three voters

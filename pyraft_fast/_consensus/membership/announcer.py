@@ -20,13 +20,11 @@ from pyraft_fast._consensus.membership.control import JOIN, OBSERVE, Control
 from pyraft_fast._consensus.membership.join import (
     JOIN_SECONDS_MAX,
     PROBE_SECONDS_MAX,
-    Probe,
-    ProbeReply,
     ask_leader,
     join_args,
-    read_answer,
 )
 from pyraft_fast._consensus.membership.other_clusters import OtherClusters
+from pyraft_fast._consensus.membership.probes import Probe, ProbeReply, read_answer
 from pyraft_fast._consensus.membership.relocation import Relocation
 from pyraft_fast._consensus.membership.rollback_detector import twice
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up

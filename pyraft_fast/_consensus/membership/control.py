@@ -14,12 +14,8 @@ from typing import Final
 from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.address import check_nid, parse_address
 from pyraft_fast._consensus.driver import Driver
-from pyraft_fast._consensus.membership.join import (
-    PROBE_SECONDS_MAX,
-    ProbeReply,
-    ask_leader,
-    read_answer,
-)
+from pyraft_fast._consensus.membership.join import PROBE_SECONDS_MAX, ask_leader
+from pyraft_fast._consensus.membership.probes import ProbeReply, read_answer
 from pyraft_fast._consensus.membership.rollback_detector import twice
 from pyraft_fast._consensus.transport.dialer import OTHER_CLUSTER, Unanswered, Unreachable, ask_any
 from pyraft_fast._consensus.transport.frames import ChangeArgs, ControlArgs, JoinArgs, TransferArgs

@@ -28,15 +28,14 @@ from typing import Final
 
 from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.membership.founding import Join
 from pyraft_fast._consensus.membership.join import (
     PROBE_SECONDS_MAX,
     ROUND_SECONDS,
     WARN_AGAIN_SECONDS,
-    Join,
-    ProbeReply,
-    read_answer,
     request_to_join,
 )
+from pyraft_fast._consensus.membership.probes import ProbeReply, read_answer
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.dialer import ask_any
 from pyraft_fast._consensus.transport.handshake import Authenticator

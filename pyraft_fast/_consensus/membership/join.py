@@ -1,41 +1,31 @@
-"""How a node without files joins a cluster, or creates one with the nodes on its list.
-
-The risk is ending up with two clusters instead of one. So silence is never a reason to create a
-cluster: a node keeps probing until every listed node has answered. If any of them belongs to a
-cluster, the node joins it. If all are new and report the same list, the one with the smallest id
-creates the cluster. The others see that in its next answer, and join.
-
-A host name may resolve to several nodes, with more about to appear. The list then does not say how
-many there will be, so the user has to (`expect`).
-
-Nodes that were given a backup are preferred as founders, and must all have the same backup. It is
-used only for a new cluster. A node that finds an existing cluster gets its data from there. So
-nodes without a backup found no cluster while they are probed by an unlisted node that has one.
-
-A node that `restore` has prepared joins only a cluster that it has helped to found on the same
-backup, as when `restore` was run on all nodes. Otherwise a copy could run on production, even if
-both come from one file. Members vouch for that until they restart. `-l` promises less, because it
-may stay in a command line: a member that has lost its disk must get back in, even if the flag names
-last night's backup. For the same reason, a restored node's backup wins over one from `-l`.
-
-`decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
-"""
+"""Probes the listed nodes, and asks to join their cluster. `founding` has the rules for that."""
 
 import asyncio
 import logging
 import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Annotated, Final, NamedTuple
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
 
-from msgspec import Meta, Struct, structs
+from msgspec import structs
 
 from pyraft_fast._base.limits import MEMBERS_MAX
-from pyraft_fast._base.serialization import Unsigned, convert
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.membership.founding import (
+    Bootstrap,
+    Join,
+    ProbeDelay,
+    decide,
+    fellow_founders,
+    listing_of,
+    unless_restored,
+    unlisted_loader,
+    with_same_backup,
+)
+from pyraft_fast._consensus.membership.probes import Probe, ProbeReply, read_answer
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask, ask_any, look_up
-from pyraft_fast._consensus.transport.frames import Incarnation, JoinArgs, Name
+from pyraft_fast._consensus.transport.frames import JoinArgs
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast.errors import (
@@ -58,194 +48,6 @@ WHYS_MAX: Final = 3  # connection errors shown in one log line
 type FindRefusal = Callable[[], Awaitable[StartError | None]]
 
 
-class Probe(Struct, frozen=True):
-    """The arguments of a probe. `loader` is the caller's address, if it has a backup to load.
-
-    A caller that is a cluster of one gives its `addr` and `cluster`; see `other_clusters`.
-    """
-
-    loader: Name = ""
-    addr: Name = ""
-    cluster: Unsigned = 0
-
-
-class ProbeReply(Struct, frozen=True):
-    """A node's answer to a probe.
-
-    - `listing`: the ids on its list, empty until all of them have answered it. A member names the
-      nodes with which it has seen its cluster founded on a backup, if any.
-    - `loads`: it has a backup to load.
-    - `backup`: identifies that backup by its contents. A member names the one on which it has seen
-      its cluster founded, if any.
-    - `names`: the listed host names under which it has found other nodes.
-    - `observes`: it will not be a voter.
-    - `is_restored`: its backup comes from `restore`, and not from `-l`.
-    """
-
-    nid: Name
-    addr: Name
-    incarnation: Incarnation
-    cluster: Unsigned
-    loads: bool
-    removed: bool
-    listing: Annotated[tuple[str, ...], Meta(max_length=256)]
-    leader_addr: Name
-    backup: Name = ""
-    names: Annotated[tuple[str, ...], Meta(max_length=256)] = ()
-    observes: bool = False
-    is_restored: bool = False
-
-    def value(self) -> dict[str, object]:
-        """The fields as they are sent."""
-        return structs.asdict(self)
-
-
-def read_answer(value: dict[str, object]) -> ProbeReply:
-    """Parse an Answer from a received map. Raises ProtocolError."""
-    return convert(value, ProbeReply, "an answer to a probe")
-
-
-class Join(NamedTuple):
-    """Join the cluster these addresses (leader first, if known) belong to."""
-
-    cluster: int
-    addresses: tuple[str, ...]
-
-
-class Bootstrap(NamedTuple):
-    """Create the cluster, for this many voters."""
-
-    voters: int
-
-
-class ProbeDelay(NamedTuple):
-    """Probe again later because of `reason`. `is_wrong` means that an operator must step in."""
-
-    reason: str
-    is_wrong: bool = False
-
-
-def listing_of(me: ProbeReply, answers: Mapping[str, ProbeReply | None]) -> tuple[str, ...]:
-    """The ids on this node's list, including its own, or nothing while any is unknown.
-
-    Observers are left out, since they play no part in creating the cluster.
-    """
-    if not answers or None in answers.values():
-        return ()
-    voting = (a.nid for a in answers.values() if a is not None and not a.observes)
-    return tuple(sorted({me.nid, *voting}))
-
-
-def decide(
-    me: ProbeReply,
-    answers: Mapping[str, ProbeReply | None],
-    given: Mapping[str, str],
-    expect: int = 0,
-    groups: Sequence[str] = (),
-) -> Join | Bootstrap | ProbeDelay:
-    """Decide what to do after a round of probes.
-
-    `answers` maps each listed address to its answer or None, and may include this node. `given`
-    maps addresses to the ids that the list specifies. `groups` are the listed names behind which
-    more nodes may appear. `expect` is the minimum number of founders, or 0 if not specified.
-    """
-    others = [a for a in answers.values() if a is not None and not _is_same(me, a)]
-    wrong = _contradiction(me, answers, given)
-    if wrong:
-        return ProbeDelay(wrong, True)
-
-    settled = [a for a in others if a.cluster]
-    clusters = {a.cluster for a in settled}
-    if len(clusters) > 1:
-        names = ", ".join(f"{a.nid} in {a.cluster:016x}" for a in settled)
-        return ProbeDelay(f"the listed nodes belong to different clusters: {names}", True)
-    alive = [a for a in settled if not a.removed]
-    if alive:
-        leaders = [a.leader_addr for a in alive if a.leader_addr]
-        addresses = tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)]))
-        return Join(clusters.pop(), addresses)
-    if settled:
-        reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
-        return ProbeDelay(reason, True)
-
-    # No node that has answered belongs to a cluster.
-    if me.observes:
-        return ProbeDelay("this node will have no vote, so the others must create the cluster")
-    others = [a for a in others if not a.observes]
-    if groups and not expect:
-        return ProbeDelay(
-            f"{groups[0]} may resolve to more nodes than have started; give each node the number "
-            "of founding nodes, as in --expect 3",
-            True,
-        )
-    return _may_found(me, others, answers, expect)
-
-
-def _may_found(
-    me: ProbeReply,
-    others: Sequence[ProbeReply],
-    answers: Mapping[str, ProbeReply | None],
-    expect: int,
-) -> Bootstrap | ProbeDelay:
-    silent = [address for address, answer in answers.items() if answer is None]
-    if silent:
-        return ProbeDelay(f"no answer yet from {', '.join(silent)}")
-    mine = listing_of(me, answers)
-    if not mine:
-        return ProbeDelay("the member list does not resolve to any address yet")
-    if len(mine) < expect:
-        return ProbeDelay(f"{len(mine)} of {expect} nodes are up: {', '.join(mine)}")
-
-    # Nodes agree on the smallest id only if their lists are equal. If node 1 listed {1, 2} and
-    # node 2 listed {2, 3}, each would found a cluster.
-    for other in others:
-        if other.listing != mine:
-            theirs = ", ".join(other.listing) or "not complete yet"
-            reason = f"node {other.nid}'s list ({theirs}) is not ours ({', '.join(mine)})"
-            return ProbeDelay(reason, bool(other.listing) and not expect)
-
-    loading = [a for a in (me, *others) if a.loads]
-    # With equal backups we choose the founder as release 0.12 does, or two nodes might found.
-    if len(_backups_of(loading)) > 1:
-        loading = [a for a in loading if a.is_restored] or loading
-    if len(backups := _backups_of(loading)) > 1:
-        shown = "; ".join(f"node {nid}: {backup}" for backup, nid in sorted(backups.items()))
-        how = "to `restore`" if loading[0].is_restored else "with -l"
-        reason = f"different files were given {how} ({shown}); give all nodes the same, or one"
-        return ProbeDelay(reason, True)
-
-    founder = min(loading or [me, *others], key=lambda a: a.nid)
-    if founder.nid != me.nid:
-        return ProbeDelay(f"node {founder.nid} will found the cluster")
-    return Bootstrap(len(mine))
-
-
-def _backups_of(nodes: Sequence[ProbeReply]) -> dict[str, str]:
-    """The different backups of these nodes, each with the id of a node that has it."""
-    return {node.backup: node.nid for node in nodes if node.backup}
-
-
-def _is_same(me: ProbeReply, other: ProbeReply) -> bool:
-    return me.nid == other.nid and me.incarnation == other.incarnation
-
-
-def _contradiction(
-    me: ProbeReply, answers: Mapping[str, ProbeReply | None], given: Mapping[str, str]
-) -> str:
-    seen: dict[str, ProbeReply] = {}
-    for address, answer in answers.items():
-        if answer is None:
-            continue
-        if given.get(address, answer.nid) != answer.nid:
-            return f"{address} is listed as node {given[address]}, but is node {answer.nid}"
-        if answer.nid == me.nid and not _is_same(me, answer) and answer.cluster == 0:
-            return f"{answer.addr} calls itself {answer.nid} too; ids must differ"
-        earlier = seen.setdefault(answer.nid, answer)
-        if earlier.incarnation != answer.incarnation:
-            return f"{earlier.addr} and {answer.addr} are both called {answer.nid}"
-    return ""
-
-
 class Joiner:
     """Probes the listed nodes repeatedly until this node has a cluster."""
 
@@ -263,12 +65,12 @@ class Joiner:
             me.nid,
             me.addr,
             me.incarnation,
-            0,
-            bool(backup),
-            False,
-            (),
-            "",
-            backup,
+            cluster=0,
+            loads=bool(backup),
+            removed=False,
+            listing=(),
+            leader_addr="",
+            backup=backup,
             observes=settings.observer,
         )
 
@@ -307,7 +109,7 @@ class Joiner:
     async def run(
         self, find_refusal: FindRefusal | None = None, is_restored: bool = False
     ) -> Join | Bootstrap:
-        """Return Join once a cluster has accepted this node, or Found if it should create one.
+        """Return Join once a cluster has accepted this node, or Bootstrap if it should create one.
 
         Raises StartError if a cluster refuses it permanently. Once all listed nodes turn out to be
         new, `find_refusal` is asked whether this one may take part in creating a cluster, and its
@@ -321,6 +123,7 @@ class Joiner:
             answers, given = await self._ask_all()
             groups = sorted(self._groups)
             listing = listing_of(self._me, answers)
+            # Without `expect`, more nodes may yet appear behind a name.
             is_counted = bool(self._expect or not groups) and len(listing) >= self._expect
             if find_refusal is not None:
                 if not (is_counted and listing) or any(a and a.cluster for a in answers.values()):
@@ -331,21 +134,23 @@ class Joiner:
                     find_refusal = None
 
             # The others cannot found a cluster until we show them our list.
-            delay = self._unlisted_loader(answers) if is_counted and listing else None
-            names, shown = tuple(sorted(self._names)), listing if is_counted and not delay else ()
-            self._me = structs.replace(self._me, listing=shown, names=names)
-            self._compare_backups(answers)
+            delay = None
+            if is_counted and listing:
+                delay = unlisted_loader(self._me, answers, self._recent_loader())
+            shown = listing if is_counted and not delay else ()
+            self._me = structs.replace(self._me, listing=shown, names=tuple(sorted(self._names)))
+
+            self.founders = fellow_founders(self._me, answers)
+            if any(not other.cluster for other in with_same_backup(self._me, answers)):
+                self.is_backup_shared = True
 
             verdict = delay or decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Bootstrap):
                 # Unlike `listing`, this includes observers, which may have been restored too.
                 self.founders = tuple(sorted({*listing, *(a.nid for a in answers.values() if a)}))
                 return verdict
-            if isinstance(verdict, Join) and is_restored and not self.founders:
-                if None not in answers.values():
-                    raise StartError(_why_not_joined(verdict))
-                # The silent node may be the founder, and the only one that knows the backup.
-                verdict = ProbeDelay(_why_not_joined(verdict), True)
+            if isinstance(verdict, Join):
+                verdict = unless_restored(verdict, self._me, answers)
             if isinstance(verdict, Join):
                 reason = await request_to_join(verdict, self._me, self._settings, self._auth)
                 if not reason:
@@ -397,7 +202,7 @@ class Joiner:
 
     def _classify_name(self, text: str, answers: Sequence[ProbeReply]) -> None:
         """Record whether more nodes may appear behind the name `text`."""
-        others = [a for a in answers if not _is_same(self._me, a)]
+        others = [a for a in answers if not a.is_same(self._me)]
         if others:
             self._names.add(text)
         is_alone = bool(answers) and not others and len(self._ensemble) == 1
@@ -405,24 +210,8 @@ class Joiner:
         if is_alone or stands_for_both or len({a.incarnation for a in answers}) > 1:
             self._groups.add(text)
 
-    def _unlisted_loader(self, answers: Mapping[str, ProbeReply | None]) -> ProbeDelay | None:
-        """A delay if the listed nodes would found an empty cluster beside a restored node."""
-        has_data = any(a and (a.loads or a.cluster) for a in (self._me, *answers.values()))
-        if has_data or asyncio.get_running_loop().time() >= self._loader_until:
-            return None
-        return ProbeDelay(
-            f"the node at {self._loader} has a backup to load, but is not listed here, so a new "
-            "cluster would be empty. Give all nodes the same list with -e, or stop that node",
-            True,
-        )
-
-    def _compare_backups(self, answers: Mapping[str, ProbeReply | None]) -> None:
-        others = [a for a in answers.values() if a is not None and not _is_same(self._me, a)]
-        matching = [a for a in others if self._me.loads and a.backup == self._me.backup]
-        if any(not other.cluster for other in matching):
-            self.is_backup_shared = True
-        vouching = (a.listing for a in matching if a.cluster and self._me.nid in a.listing)
-        self.founders = next(vouching, ())
+    def _recent_loader(self) -> str:
+        return self._loader if asyncio.get_running_loop().time() < self._loader_until else ""
 
     async def _probe(self, address: Address, listed: str) -> ProbeReply | None:
         me = self._me
@@ -454,15 +243,6 @@ async def request_to_join(
         except RaftException as error:
             raise StartError(f"the cluster refuses this node: {error}") from error
     return reason
-
-
-def _why_not_joined(found: Join) -> str:
-    return (
-        f"this node was restored to begin a new cluster, but finds cluster {found.cluster:016x} at "
-        f"{', '.join(found.addresses)}, and does not join it. To look at the data, add --drill. "
-        "For a separate cluster, take those nodes out of -e or `members`. To replace that cluster, "
-        "stop its nodes and move their folders away. To join it, use an empty folder"
-    )
 
 
 def join_args(cluster: int, me: Identity | ProbeReply, overwrites: bool) -> dict[str, object]:

@@ -8,7 +8,8 @@ from pyraft_fast._consensus.membership.former_cluster import (
     led_cluster,
     may_be_accident,
 )
-from pyraft_fast._consensus.membership.join import Join, ProbeReply
+from pyraft_fast._consensus.membership.founding import Join
+from pyraft_fast._consensus.membership.probes import ProbeReply
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 
 OWN, CALLER, LEADER = (f"127.0.0.1:{port}" for port in (5010, 5020, 5030))

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import asdict
 
 from pyraft_fast._base.serialization import convert
-from pyraft_fast._consensus.membership.join import ProbeReply
+from pyraft_fast._consensus.membership.probes import ProbeReply
 from pyraft_fast._consensus.transport import frames
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.snapshots import SnapshotOffer

@@ -5,14 +5,14 @@ from itertools import permutations
 import pytest
 from msgspec.structs import replace
 
-from pyraft_fast._consensus.membership.join import (
+from pyraft_fast._consensus.membership.founding import (
     Bootstrap,
     Join,
     ProbeDelay,
-    ProbeReply,
     decide,
     listing_of,
 )
+from pyraft_fast._consensus.membership.probes import ProbeReply
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_CLUSTER,
     REFUSED_JOINING,

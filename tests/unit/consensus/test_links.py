@@ -7,7 +7,8 @@ import pytest
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._consensus.membership import announcer
-from pyraft_fast._consensus.membership.join import Bootstrap, Join, Probe, ProbeReply
+from pyraft_fast._consensus.membership.founding import Bootstrap, Join
+from pyraft_fast._consensus.membership.probes import Probe, ProbeReply
 from pyraft_fast._consensus.transport import link, sender
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up
 from pyraft_fast._consensus.transport.frames import FrameType

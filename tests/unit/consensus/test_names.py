@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from pyraft_fast._config.address import Address
-from pyraft_fast._consensus.membership.join import Bootstrap, ProbeDelay, ProbeReply, decide
+from pyraft_fast._consensus.membership.founding import Bootstrap, ProbeDelay, decide
+from pyraft_fast._consensus.membership.probes import ProbeReply
 from pyraft_fast._consensus.transport.dialer import Unreachable
 from tests.unit.consensus.hosts import WAIT_SECONDS, Host, make_joiner, run_with, until
 
