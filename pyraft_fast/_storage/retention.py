@@ -51,7 +51,7 @@ class Inventory(NamedTuple):
     sequence: int
 
 
-class Plan(NamedTuple):
+class RetentionPlan(NamedTuple):
     """The files that stay, their size, and the oldest state that a restore then reaches."""
 
     kept: list[RetiredFile]
@@ -69,7 +69,9 @@ def cap_bytes(found: Inventory) -> int:
     return HISTORY_BYTES + 2 * max((found.sizes[name] for name in retired + in_use), default=0)
 
 
-def plan(found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: int) -> Plan:
+def plan(
+    found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: int
+) -> RetentionPlan:
     """Choose the files that reach back `duration_seconds`, or as far as `room_bytes` allow."""
     room_bytes = min(room_bytes, cap_bytes(found))
     log = _retired_log(found)
@@ -97,7 +99,7 @@ def plan(found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: 
 
     first = min([found.first, *(f.contents.first for f in kept if f.contents.kind == SEGMENT)])
     usable = (b for b in bases if b.last + 1 >= first and (b.file is None or b.file in kept))
-    return Plan(kept, _size(found, kept), next(usable, None))
+    return RetentionPlan(kept, _size(found, kept), next(usable, None))
 
 
 def _retired_log(found: Inventory) -> list[RetiredFile]:

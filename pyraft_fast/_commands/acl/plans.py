@@ -13,7 +13,7 @@ from pyraft_fast._commands.spec import CommandSpec
 PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
 
 
-class Plan:
+class KeyCheckPlan:
     """Checks the keys of a command that a user may run."""
 
     __slots__ = ("first", "fits", "last", "step", "words_max", "words_min")
@@ -50,7 +50,7 @@ class Plan:
         return True
 
 
-def plan_of(user: User, spec: CommandSpec, words_min: int, words_max: int) -> Plan | None:
+def plan_of(user: User, spec: CommandSpec, words_min: int, words_max: int) -> KeyCheckPlan | None:
     """Return a plan for a command, or None if it needs the full rules."""
     if (
         spec.subcommands
@@ -64,4 +64,4 @@ def plan_of(user: User, spec: CommandSpec, words_min: int, words_max: int) -> Pl
         return None
     is_clear = len(spec.accesses) == 1 and spec.permissions.access_for is None
     fits = user.own.fits_for(spec.accesses[0] if is_clear else BOTH)
-    return Plan(spec, fits, words_min, words_max)
+    return KeyCheckPlan(spec, fits, words_min, words_max)

@@ -7,6 +7,16 @@
 None of these is a mistake in itself, since metrics and logs do the same. It becomes one if a write
 changes a kept or shared object, or if a kept value or a counter matters to it (`flow`). A place
 that each call fills anew before it looks there holds nothing from earlier calls.
+
+The search uses these terms of its neighbours:
+
+    Place      a piece of syntax, with its module
+    Path       the way to an object that outlasts the call: a root, such as the global `CARTS`, and
+               steps, such as `[user]`. Its `source` is the place at which the code goes that way
+    Reached    all code that one handler can run
+    Aliases    says which paths an expression may stand for
+    Names      says what a name refers to, anywhere in the program
+    Flow       says whether a value *matters*, that is, can affect the data or the answer
 """
 
 import ast
@@ -52,6 +62,7 @@ class Leftovers:
         self._reached = reached
         self._flow = flow
         self._aliases = flow.aliases
+        # Every expression that reads a lasting object outside the data, such as `CARTS[user]`.
         self._reads = [
             (path, (module, node))
             for module, node in reached.nodes
@@ -62,17 +73,19 @@ class Leftovers:
 
     def kept(self) -> Iterator[Place]:
         """The statements that keep an object of the data, which this handler then uses."""
+        # The objects that this handler changes in place, such as `cart` in `cart.append(item)`.
         changes = [
             path
             for module, node in self._reached.nodes
             if (changed := _changed_by(node))
             for path in self._aliases.paths(module, changed)
         ]
-        for path, place, is_fetched in self._all_kept(
-            [*changes, *(path for path, _ in self._reads)]
-        ):
+        used = [*changes, *(path for path, _ in self._reads)]
+        for path, place, is_fetched in self._all_kept(used):
             if not self._is_programs(path):
                 continue
+            # Changing the object is always a mistake. Reading it is one if it came from the data,
+            # as in `return len(CARTS[user])`, because that copy may be out of date.
             reads = self._reads_that_matter(path) if is_fetched else ()
             changed_parts = filter(path.may_contain, changes)
             if any(map(self._is_left_over, changed_parts)) or any(map(self._is_left_over, reads)):
@@ -84,6 +97,8 @@ class Leftovers:
         if not used:
             return
         yield from _Keeping(self._names, self._reached, self._aliases).among(self._reached.nodes)
+
+        # Look at the program's other code too. A module can only fill `CARTS` if it has that word.
         words = {word for path in used if (word := _name_of(path))}
         modules = dict.fromkeys([module for module, _ in self._reached.nodes])
         for module in modules | dict.fromkeys(_data_users(self._names)):
@@ -92,13 +107,18 @@ class Leftovers:
                     if next(module.scopes(kept.place[1])) not in self._reached.functions:
                         yield kept
 
+        # A function with `@cache` that returns `node.data[key]` keeps that object as well.
         for module, node in self._reached.nodes:
             cache = next(module.scopes(node))
             if is_cached(cache) and self._fetches(module, node):
                 yield Kept(Path(cache), (module, module.statement(node)), is_fetched=True)
 
     def _fetches(self, module: SourceModule, node: ast.AST) -> bool:
-        """Whether an expression takes something from the data that no argument has brought."""
+        """Whether an expression takes something from the data that no argument has brought.
+
+        In `def cart(user): return node.data[user]`, it does. In `def total(cart): return
+        sum(cart)`, the caller has fetched the object.
+        """
         for path in self._aliases.paths(module, node):
             if path.is_data and path.source:
                 calls = self._reached.calls.get(next(path.source[0].scopes(path.source[1])), ())
@@ -123,13 +143,16 @@ class Leftovers:
         """
         if is_cached(path.root):
             return True
-        if path.source is None or DATA in path.steps:
+        if path.source is None or DATA in path.steps:  # `node.data[key]`, or `self.node.data[key]`
             return False
         if isinstance(path.root, Variable):
+            # In `def make(values): def handler(): values[key] = 1`, someone may pass `node.data`.
             is_given = any(isinstance(binding, ast.arg) for binding in path.root.bindings)
             return not (is_given and path.steps) or path.root.scope in self._reached.functions
-        if len(path.steps) <= 1:
+        if len(path.steps) <= 1:  # an attribute itself, as in `self.count`
             return True
+
+        # `self.carts[user]` is the program's if some statement is like `self.carts = {}`.
         name = path.steps[0][1:]
         statements = [statement for _, statement in self._names.node_members(name)]
         if isinstance(path.root, ast.ClassDef):
@@ -159,7 +182,10 @@ class Leftovers:
         return path.source is not None and not self._is_renewed(path, path.source, set())
 
     def _is_renewed(self, path: Path, place: Place, seen: set[ast.AST]) -> bool:
-        """Whether every way to a place leads past a statement that fills or empties `path`."""
+        """Whether every way to a place leads past a statement that fills or empties `path`.
+
+        That statement may be earlier in the same function, or before each call of the function.
+        """
         module, node = place
         if any(self._renews(path, module, one, set()) for one in statements_before(module, node)):
             return True
@@ -171,6 +197,7 @@ class Leftovers:
         return bool(calls) and all(self._is_renewed(path, call, seen) for call in calls)
 
     def _renews(self, path: Path, module: SourceModule, step: ast.AST, seen: set[ast.AST]) -> bool:
+        """Whether a step is like `CARTS[user] = []` or `CARTS.clear()`, or a call that does so."""
         targets: list[ast.expr] = []
         match step:
             case ast.Assign(assigned):
@@ -213,10 +240,11 @@ class _Keeping:
             targets, value = self._assignment(module, node)
             if value is None or not targets:
                 continue
-            is_fetched = self._is_stored(module, value)
+            is_fetched = self._is_stored(module, value)  # `CARTS[user] = node.data[user]`
             if not (is_fetched or self._holds_stored(module, value)):
                 if not any(path.is_stored for path in targets):
                     continue
+                # This is like `node.data["jobs"] = jobs`, so find the other holders of `jobs`.
                 names = [one for one in getattr(node, "targets", ()) if isinstance(one, ast.Name)]
                 others = [path for one in (value, *names) for path in self._holders(module, one)]
                 targets = [*targets, *others]

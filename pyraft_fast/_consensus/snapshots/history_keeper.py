@@ -19,7 +19,7 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import failing, list_folder
 from pyraft_fast._storage.history import HistoryFiles, delete_files, retired_files
-from pyraft_fast._storage.retention import Inventory, Plan, plan
+from pyraft_fast._storage.retention import Inventory, RetentionPlan, plan
 from pyraft_fast.errors import StorageError
 
 WARN_SECONDS: Final = 600.0  # between warnings
@@ -48,7 +48,7 @@ class HistoryKeeper:
         self._wal = wal
         self._pool = pool
         self._throttled_log = ThrottledLog(log, WARN_SECONDS)
-        self._plan = Plan([], 0, None)  # the latest that was carried out
+        self._plan = RetentionPlan([], 0, None)  # the latest that was carried out
         self._is_trimming = False
         self.files = history_files(settings, system)
         wal.retire_into(self.files)
@@ -72,7 +72,9 @@ class HistoryKeeper:
             )
             job.add_done_callback(self._trimmed)
 
-    def _trim(self, now_seconds: int, duration_seconds: int, room_bytes: int) -> Plan | None:
+    def _trim(
+        self, now_seconds: int, duration_seconds: int, room_bytes: int
+    ) -> RetentionPlan | None:
         """Runs in a thread. Returns None if the log is being compacted. Raises StorageError."""
         disk, folder, nid = self._system.disk, self._settings.folder, self._settings.nid
         beginning = self._wal.settled_beginning()
@@ -96,7 +98,7 @@ class HistoryKeeper:
         delete_files(disk, folder, (file.name for file in retired if file.name not in kept))
         return chosen
 
-    def _trimmed(self, job: asyncio.Future[Plan | None]) -> None:
+    def _trimmed(self, job: asyncio.Future[RetentionPlan | None]) -> None:
         self._is_trimming = False
         if job.cancelled():
             return

@@ -1,1 +1,1 @@
-"""The built-in commands of levels 1 to 4, for replaying old logs."""
+"""The built-in commands and scripts as they were at levels 1 to 7, for replaying old logs."""

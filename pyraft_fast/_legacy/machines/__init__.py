@@ -1,1 +1,5 @@
-"""Replays machines from a log below level 5, where every node runs every write."""
+"""Replays machines from a log below level 12.
+
+Below level 5, every node runs every write, so most modules here keep how writes behaved then. From
+level 5 on, the log has the results, and only the old ways to encode and convert values are needed.
+"""

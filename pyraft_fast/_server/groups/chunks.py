@@ -20,8 +20,8 @@ from pyraft_fast._native._entry import packb, packb_within, unpackb
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.groups.edits import (
     COLLECTIONS,
+    CopyPhase,
     EditRecorder,
-    Phase,
     key_of,
     plain_key,
     put_edits,
@@ -100,7 +100,7 @@ def _pack_or_follow(stores: list[Store], editor: EditRecorder, key: Hashable) ->
         editor.follow(key, stores)
         return packb([plain_key(key)])
 
-    is_busy = editor.phase is Phase.CATCHING_UP and len(packed) > SMALL_BYTES
+    is_busy = editor.phase is CopyPhase.CATCHING_UP and len(packed) > SMALL_BYTES
     if not is_busy or len(editor.followed) >= BUSY_KEYS_MAX:
         return packed
     editor.follow(key, [])

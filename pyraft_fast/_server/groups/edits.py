@@ -95,7 +95,7 @@ def unmovable(key: Hashable, error: Exception) -> CommandError:
     return CommandError(f"key {key!r:.100} cannot be copied, so repair or delete it: {error}")
 
 
-class Phase(Enum):
+class CopyPhase(Enum):
     """How far the move has come. It passes through these in order."""
 
     COPYING = auto()  # all keys, and then once those that have changed meanwhile
@@ -215,7 +215,7 @@ class EditRecorder(DirtyKeys):
 
     def __init__(self) -> None:
         super().__init__()
-        self.phase = Phase.COPYING
+        self.phase = CopyPhase.COPYING
         self.queue = EditQueue(self.followed)
 
     def follow(self, key: Hashable, stores: list[Store]) -> None:
@@ -225,7 +225,7 @@ class EditRecorder(DirtyKeys):
             if dict.__contains__(store.data, key):  # to a task, `in` hides expired keys
                 head = ["add", plain_key(key), store.number]
                 self.queue.add_value(key, _pieces(head, dict.__getitem__(store.data, key)))
-                if self.phase is Phase.FROZEN:
+                if self.phase is CopyPhase.FROZEN:
                     self._add_deadline(key, store)
 
     def record(self, store: Store, name: str, words: Words, keys: list[Any], result: Any) -> None:
@@ -284,11 +284,11 @@ class EditRecorder(DirtyKeys):
 
     def round_ended(self) -> None:
         """Call whenever all keys that had changed before have been copied again."""
-        self.phase = Phase.CATCHING_UP
+        self.phase = CopyPhase.CATCHING_UP
 
     def freeze(self, stores: list[Store]) -> None:
         """No more writes will come, so queue the deadlines of followed keys."""
-        self.phase = Phase.FROZEN
+        self.phase = CopyPhase.FROZEN
         for store in stores:
             for key in self.followed if store.deadlines else ():
                 self._add_deadline(key, store)

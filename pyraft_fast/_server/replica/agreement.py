@@ -9,7 +9,7 @@ from pyraft_fast._ipc.pipe import Ready
 from pyraft_fast._legacy.server.versions import ReplayingVersions
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.members import Members
-from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, RoleChange, Subsystem
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.programs import CannotApply
@@ -37,7 +37,7 @@ class AgreementSubsystem(Subsystem):
     """Owns `versions`, the `stall`, the `dispatch_table` and the `rise` of the level."""
 
     def __init__(
-        self, context: Context, connection_commands: Sequence[Variant], owner: AgreementOwner
+        self, context: ReplicaContext, connection_commands: Sequence[Variant], owner: AgreementOwner
     ) -> None:
         host, loop, state = context.host, context.loop, context.state
         self._data_lock = host.data_lock

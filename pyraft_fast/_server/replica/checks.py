@@ -9,7 +9,7 @@ from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
-from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, RoleChange, Subsystem
 
 
 class CheckOwner(Protocol):
@@ -28,7 +28,9 @@ class CheckOwner(Protocol):
 class CheckSubsystem(Subsystem):
     """Owns the `monitor` and the `outcomes`."""
 
-    def __init__(self, context: Context, agreement: AgreementSubsystem, owner: CheckOwner) -> None:
+    def __init__(
+        self, context: ReplicaContext, agreement: AgreementSubsystem, owner: CheckOwner
+    ) -> None:
         host, loop, settings, system = context.host, context.loop, context.settings, context.system
         self._store = host.store
         self.monitor = DivergenceMonitor(

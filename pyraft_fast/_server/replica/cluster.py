@@ -15,7 +15,7 @@ from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.checks import CheckSubsystem
 from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, RoleChange, Subsystem
 
 
 class ClusterOwner(AvailabilityOwner, Protocol):
@@ -36,7 +36,7 @@ class ClusterSubsystem(Subsystem):
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         checks: CheckSubsystem,
         paths: PathSubsystem,

@@ -5,7 +5,7 @@ from typing import Final
 
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.subsystem import ReplicaContext
 
 JOB_PAUSE_SECONDS: Final = 0.005  # between a job's steps, and about as long as one takes
 RECHECK_SECONDS: Final = 10  # between looks at the values that make snapshots fail
@@ -14,7 +14,7 @@ RECHECK_SECONDS: Final = 10  # between looks at the values that make snapshots f
 class Housekeeping:
     """Loop thread only."""
 
-    def __init__(self, context: Context, paths: PathSubsystem) -> None:
+    def __init__(self, context: ReplicaContext, paths: PathSubsystem) -> None:
         self._host = context.host
         self._loop = context.loop
         self._read_queue = paths.read_queue

@@ -16,7 +16,7 @@ from pyraft_fast._server.machine_writes.apply import ResultApplier
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.checks import CheckSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, Subsystem
 from pyraft_fast._server.snapshots.loader import SnapshotLoader, load_in_steps
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
@@ -49,7 +49,7 @@ class LogSubsystem(Subsystem):
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         checks: CheckSubsystem,
         paths: PathSubsystem,

@@ -8,7 +8,7 @@ from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.cluster import ClusterSubsystem
 from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, Subsystem
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._server.time_limits.leader_watch import LeaderWatch
 from pyraft_fast._server.time_limits.watchdog import Watchdog
@@ -20,7 +20,7 @@ class MachineSubsystem(Subsystem):
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         paths: PathSubsystem,
         log: LogSubsystem,

@@ -8,7 +8,7 @@ from pyraft_fast._server.memory.limit import Memory, MemoryOwner
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.cluster import ClusterSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, RoleChange, Subsystem
 
 
 class MemorySubsystem(Subsystem):
@@ -16,7 +16,7 @@ class MemorySubsystem(Subsystem):
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         paths: PathSubsystem,
         cluster: ClusterSubsystem,

@@ -11,7 +11,7 @@ from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.replica.agreement import AgreementSubsystem
 from pyraft_fast._server.replica.checks import CheckSubsystem
-from pyraft_fast._server.replica.subsystem import Context, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, Subsystem
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._server.writes.sessions import Sessions
 from pyraft_fast.errors import RaftException
@@ -29,7 +29,7 @@ class PathSubsystem(Subsystem):
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         checks: CheckSubsystem,
         owner: PathOwner,

@@ -26,7 +26,7 @@ from pyraft_fast._server.replica.cluster import ClusterSubsystem
 from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.memory import MemorySubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.subsystem import ReplicaContext
 
 RECHECK_SECONDS: Final = 0.05
 STUCK_SECONDS: Final = 3  # of a consensus process or a disk, before the node is not ready
@@ -42,7 +42,7 @@ class Readiness:
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         checks: CheckSubsystem,
         paths: PathSubsystem,

@@ -46,7 +46,7 @@ from pyraft_fast._server.replica.machines import MachineSubsystem
 from pyraft_fast._server.replica.memory import MemorySubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
 from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
+from pyraft_fast._server.replica.subsystem import ReplicaContext, RoleChange, Subsystem
 from pyraft_fast._server.replica.sweeper import Sweeper
 from pyraft_fast._server.replica.turn import Turn
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
@@ -120,7 +120,9 @@ class Replica:
         sweep_soon = DeferredCall(loop, self._sweep, SWEEP_SECONDS)
         state = self.state = ReplicaState(host)
         link = self.link = Link(loop, spawn, state, sweep_soon)
-        context = self.context = Context(host, settings, loop, system, state, link, sweep_soon, [])
+        context = self.context = ReplicaContext(
+            host, settings, loop, system, state, link, sweep_soon, []
+        )
 
         agreement = self.agreement = AgreementSubsystem(context, connection_commands, self)
         checks = self.checks = CheckSubsystem(context, agreement, self)

@@ -16,7 +16,7 @@ from pyraft_fast._server.state import ReplicaState
 
 
 @dataclass(frozen=True, slots=True)
-class Context:
+class ReplicaContext:
     """The objects that every subsystem may use."""
 
     host: Host

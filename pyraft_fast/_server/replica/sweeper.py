@@ -14,7 +14,7 @@ from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.subsystem import ReplicaContext
 from pyraft_fast._server.time_limits.leader_watch import LeaderWatch
 
 LATE_SECONDS: Final = 0.5  # an entry or a timer that is this late has waited behind other work
@@ -25,7 +25,7 @@ class Sweeper:
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         paths: PathSubsystem,
         applier: Applier,
         clocks: Clocks,

@@ -35,7 +35,7 @@ from pyraft_fast._server.replica.checks import CheckSubsystem
 from pyraft_fast._server.replica.cluster import ClusterSubsystem
 from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.subsystem import ReplicaContext
 from pyraft_fast._server.upgrades.programs import CannotApply
 
 logger = get_logger(__name__)
@@ -51,7 +51,7 @@ class Turn:
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         agreement: AgreementSubsystem,
         checks: CheckSubsystem,
         paths: PathSubsystem,

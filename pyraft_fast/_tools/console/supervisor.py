@@ -28,7 +28,7 @@ KEYS: Final = (
 START_OVER: Final = "To delete the data and start over, type e and Enter."
 
 
-class Phase(enum.Enum):
+class DevPhase(enum.Enum):
     """The state of the cluster. A save leads from each of them to STARTING."""
 
     STARTING = enum.auto()
@@ -52,7 +52,7 @@ class Supervisor:
         self._say = terminal.say
         self._sources = sources
         self._about_data = about_data
-        self._phase = Phase.STARTING
+        self._phase = DevPhase.STARTING
         self._has_been_ready = False
         self._has_reloaded = False
         self._has_advice = False  # a node has offered a way out, which needs `dev` to keep running
@@ -89,7 +89,7 @@ class Supervisor:
             self._obey(key)
         sources = self._sources
         if sources is not None:
-            if self._phase is Phase.FAILED:
+            if self._phase is DevPhase.FAILED:
                 sources.add_neighbours()
             sources.poll()
             if sources.is_saved:
@@ -97,14 +97,14 @@ class Supervisor:
             if sources.changed or self._stops:
                 return
         self._report_ended()
-        if self._phase in (Phase.STARTING, Phase.REFUSED):
+        if self._phase in (DevPhase.STARTING, DevPhase.REFUSED):
             self._check_ready()
 
     def _show_output(self) -> None:
         for line in self._terminal.poll():
             if ACCEPT_ADVICE in line or PUT_BACK_ADVICE in line:
                 self._has_advice = True
-            if self._sources is not None and self._phase is not Phase.READY:
+            if self._sources is not None and self._phase is not DevPhase.READY:
                 self._sources.add_named(line)
 
     # Starting and stopping
@@ -123,7 +123,7 @@ class Supervisor:
             self._start_all(*extra_flags)
 
     def _start_all(self, *extra_flags: str) -> None:
-        self._phase = Phase.STARTING
+        self._phase = DevPhase.STARTING
         self._refused_at = math.inf
         self._hint_at = time.monotonic() + SLOW_START_SECONDS
         self._terminal.set_quiet(True)
@@ -157,8 +157,8 @@ class Supervisor:
         if refusal:
             now = time.monotonic()
             self._refused_at = min(self._refused_at, now)
-            if self._phase is Phase.STARTING and now - self._refused_at >= REFUSAL_SECONDS:
-                self._phase = Phase.REFUSED
+            if self._phase is DevPhase.STARTING and now - self._refused_at >= REFUSAL_SECONDS:
+                self._phase = DevPhase.REFUSED
                 self._say(f"The program does not fit the data: {refusal}.")
                 self._say(f"{self._next_try()} {START_OVER}")
         elif running and all(member.is_ready() for member in running):
@@ -176,7 +176,7 @@ class Supervisor:
 
     def _announce_ready(self) -> None:
         self._show_output()
-        self._phase = Phase.READY
+        self._phase = DevPhase.READY
         self._terminal.set_quiet(False)
         self._say("The cluster is ready.")
         if self._has_been_ready:
@@ -198,7 +198,7 @@ class Supervisor:
                 continue
             status = member.kill()
             self._show_output()
-            if self._phase is Phase.STARTING:
+            if self._phase is DevPhase.STARTING:
                 self._fail_start(member, status)
             else:
                 self._say(f"Node {member.number} {_how(status)}. Type r to start it again.")
@@ -209,7 +209,7 @@ class Supervisor:
         if not (self._has_been_ready or self._has_reloaded or self._has_advice):
             raise StartError(reason)
         self._stop_all()
-        self._phase = Phase.FAILED
+        self._phase = DevPhase.FAILED
         self._say(f"The program has failed: {reason}")
         self._say(f"The data are kept. {self._next_try()}")
 

@@ -81,7 +81,7 @@ class Container(NamedTuple):
 class Record:
     """The fields of a record class at one path."""
 
-    def __init__(self, parts: Type, path: str, context: Context) -> None:
+    def __init__(self, parts: Type, path: str, context: ReaderContext) -> None:
         context.records[id(parts)] = self  # before its fields, which may refer to it
         facts = context.facts
         names = {stored: name for name, stored in facts.labels.get(path, {}).items()}
@@ -142,7 +142,7 @@ class Record:
         return [*map(dict.__or__, records, self.extras(rows))] if self.is_open else records
 
 
-class Context:
+class ReaderContext:
     """The parts that the readers of one type share."""
 
     def __init__(self, described: Type, facts: Facts) -> None:
@@ -160,7 +160,7 @@ class Context:
 class Reader:
     """Reads the values at one path. `scalars` names the alternatives that have no parts."""
 
-    def __init__(self, described: Type, path: str, context: Context) -> None:
+    def __init__(self, described: Type, path: str, context: ReaderContext) -> None:
         self._context = context
         self.is_secret = context.facts.marks.get(path) is Mark.SECRET
         self.scalars: set[str] = set()

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast._tools.data.stored_machines import StoredMachine
-from pyraft_fast._tools.sql.readers import Context, Facts, Reader, Record
+from pyraft_fast._tools.sql.readers import Facts, Reader, ReaderContext, Record
 from pyraft_fast.errors import RaftException, printable
 from pyraft_fast.machines._values.codecs import TAG, unescape_null
 from pyraft_fast.machines._values.plain import decode
@@ -110,7 +110,7 @@ def _reader(
         {start + path: default for path, default in first_defaults.items()},
         lambda path: machine.display.orders.get(field + path, []),
     )
-    return Reader(described, start, Context(described, facts))
+    return Reader(described, start, ReaderContext(described, facts))
 
 
 def _decoded(described: Type, stored: Iterable[Any]) -> list[Any]:

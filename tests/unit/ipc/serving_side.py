@@ -21,7 +21,7 @@ from pyraft_fast._server.replica import turn
 from pyraft_fast._server.replica.log import LogSubsystem
 from pyraft_fast._server.replica.paths import PathSubsystem
 from pyraft_fast._server.replica.replica import Replica
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.subsystem import ReplicaContext
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.state import ReplicaState
@@ -284,7 +284,7 @@ class Server(Replica):
         self.state.started.set(True)
         self.link = Link(loop, spawn, self.state, idle)  # no request times out
         self.link.restarts = SimpleNamespace(ended=self._again)
-        context = Context(quiet, quiet, loop, OS, self.state, self.link, quiet, [])
+        context = ReplicaContext(quiet, quiet, loop, OS, self.state, self.link, quiet, [])
 
         self.agreement = SimpleNamespace(stall=NoStall(), dispatch_table=quiet)
         outcomes = SimpleNamespace(unwritten=[])

@@ -5,7 +5,7 @@ import pytest
 from pyraft_fast._base.limits import HISTORY_BYTES, HISTORY_SEGMENTS_MAX, HISTORY_SNAPSHOTS_MAX
 from pyraft_fast._storage.history import SEGMENT, SNAPSHOT, Contents, RetiredFile
 from pyraft_fast._storage.names import SnapshotName
-from pyraft_fast._storage.retention import Inventory, Plan, plan
+from pyraft_fast._storage.retention import Inventory, RetentionPlan, plan
 
 HOUR = 3600
 ENDLESS = 1 << 60
@@ -39,7 +39,9 @@ class Folder:
         self.first = now + 1
         self.save(now)
 
-    def trim(self, now: int, room_bytes: int = ENDLESS, duration_seconds: int = HOUR) -> Plan:
+    def trim(
+        self, now: int, room_bytes: int = ENDLESS, duration_seconds: int = HOUR
+    ) -> RetentionPlan:
         found = Inventory(self.retired, self.snapshots, self.sizes, self.first, self.sequence)
         chosen = plan(found, now, duration_seconds, room_bytes)
         self.retired = chosen.kept[:]

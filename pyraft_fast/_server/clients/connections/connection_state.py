@@ -1,6 +1,6 @@
 """The states of a client's connection, and the events that change them. It does no I/O.
 
-A connection is in one `Phase` of its life, and moves only to the right:
+A connection is in one `ConnectionPhase` of its life, and moves only to the right:
 
     OPEN ─► DISCARDING ─► CLOSING ─► CLOSED
 
@@ -35,7 +35,7 @@ from pyraft_fast.errors import check
 READ_AHEAD_BYTES: Final = 64 * KIB
 
 
-class Phase(Enum):
+class ConnectionPhase(Enum):
     """How far a connection is from its end."""
 
     OPEN = auto()
@@ -69,7 +69,7 @@ class ConnectionState:
     """Other objects read these attributes, and change them only by reporting an event."""
 
     def __init__(self) -> None:
-        self.phase = Phase.OPEN
+        self.phase = ConnectionPhase.OPEN
         self.is_open = True  # `phase` is OPEN
         self.wait = NOTHING
         self.is_blocked = False  # `wait` is BLOCKED or PARKED
@@ -101,7 +101,9 @@ class ConnectionState:
 
     def awaits_input(self) -> bool:
         """Whether the socket must stay open, because its client is probably still sending."""
-        return self.phase is Phase.DISCARDING and (self.is_behind or self.discard_bytes > 0)
+        return self.phase is ConnectionPhase.DISCARDING and (
+            self.is_behind or self.discard_bytes > 0
+        )
 
     # Events of the commands
 
@@ -162,7 +164,7 @@ class ConnectionState:
     def begin_discarding(self, discard_bytes: int) -> None:
         """Take no more commands, but receive up to `discard_bytes` more before closing."""
         if self.is_open:
-            self._enter(Phase.DISCARDING)
+            self._enter(ConnectionPhase.DISCARDING)
             self.discard_bytes = discard_bytes
 
     def discarded(self, size: int) -> None:
@@ -171,13 +173,13 @@ class ConnectionState:
 
     def begin_closing(self) -> None:
         """Take no more commands, and no more input."""
-        if self.phase is not Phase.CLOSED:
-            self._enter(Phase.CLOSING)
+        if self.phase is not ConnectionPhase.CLOSED:
+            self._enter(ConnectionPhase.CLOSING)
 
     def closed(self) -> None:
         """The socket is gone."""
-        self._enter(Phase.CLOSED)
+        self._enter(ConnectionPhase.CLOSED)
 
-    def _enter(self, phase: Phase) -> None:
+    def _enter(self, phase: ConnectionPhase) -> None:
         self.phase = phase
         self.is_open = False

@@ -16,7 +16,7 @@ from typing import Any
 from pyraft_fast._calling.packed_calls import as_text
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, TOPLEVEL
-from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
+from pyraft_fast._commands.acl.plans import PLANS_MAX, KeyCheckPlan, plan_of
 from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
 from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, signature_of, wrapper_of
 from pyraft_fast._commands.acl.scope import needs_scope, scope_signature
@@ -234,7 +234,7 @@ class Permissions:
             return refused_at_exec(denial)
         return refused(denial, caller.user.name)
 
-    def _plan(self, user: User, command: GatedCommand) -> Plan | None:
+    def _plan(self, user: User, command: GatedCommand) -> KeyCheckPlan | None:
         """Return the cached quick check of one command for one user, if there is one.
 
         A plan can only allow a call. All other calls get the full check in `_denial`.
@@ -244,7 +244,7 @@ class Permissions:
         if user.plans is None or user.plans[0] != version or len(user.plans[1]) >= PLANS_MAX:
             user.plans = version, {}
 
-        plans: dict[str, Plan | None] = user.plans[1]
+        plans: dict[str, KeyCheckPlan | None] = user.plans[1]
         if command.name not in plans:
             found = self._catalogue.look_up(command.name) if command.read or command.write else None
             plan = (

@@ -19,7 +19,7 @@ from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.availability import Availability, Standing
 from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.subsystem import Context
+from pyraft_fast._server.replica.subsystem import ReplicaContext
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small
 from pyraft_fast._store.words import Words
@@ -41,7 +41,7 @@ class StartupAccess:
 
     def __init__(
         self,
-        context: Context,
+        context: ReplicaContext,
         standing: Standing,
         availability: Availability,
         applier: Applier,

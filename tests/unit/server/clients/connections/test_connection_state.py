@@ -4,8 +4,8 @@ import pytest
 
 from pyraft_fast._server.clients.connections.connection_state import (
     READ_AHEAD_BYTES,
+    ConnectionPhase,
     ConnectionState,
-    Phase,
     WaitReason,
 )
 from pyraft_fast._server.clients.connections.parked import ParkedReply
@@ -61,7 +61,7 @@ def test_a_phase_never_goes_back():
     state = ConnectionState()
     state.begin_closing()
     state.begin_discarding(10)
-    assert state.phase is Phase.CLOSING
+    assert state.phase is ConnectionPhase.CLOSING
     state.closed()
     state.begin_closing()
-    assert state.phase is Phase.CLOSED and not state.is_open
+    assert state.phase is ConnectionPhase.CLOSED and not state.is_open
