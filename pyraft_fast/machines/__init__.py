@@ -36,10 +36,14 @@ The modules beside them connect machines to a node:
     _state_report  the state as RAFT.STATE shows it
     _repair_preview  the changes that an operator's repair would make
 
-The glossary in ARCHITECTURE.md defines table, view, watcher and record. These words recur too:
+The glossary in ARCHITECTURE.md defines table and record. These words recur too:
 
 - An *item* is one key of a table with its value.
 - A *shape* lists the fields and commands of a machine's class.
+- A *view* is the object through which a command uses one store. A *watcher*, such as an index,
+  hears of each change to a store. An *overlay* is a store with the changes that are in flight.
+- An *unknown field* is one that a stored record has and its class lacks, because another release
+  has written it.
 - A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
 - A `Release` is one version of a machine's class as a node runs it. During a *rollout*, or rolling
   upgrade, a node has several, which form the machine's *lineage*. The one that matches the stored

@@ -4,8 +4,8 @@ Only a member knows its own release and the address of its page. Only the leader
 member lags, and how long the writes of machines take, because it alone runs them. With these notes,
 every node's page shows the same figures.
 
-A node sends its card once a second if it has a page, or has heard of one. So a cluster without
-pages sends none.
+Such a note is a *card*. A node sends its own once a second if it has a page, or has heard of one.
+So a cluster without pages sends none.
 """
 
 import heapq

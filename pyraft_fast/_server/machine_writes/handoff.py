@@ -8,10 +8,10 @@ write should run on code that knows it:
   results, and *delegates* the batch to a newer node. Later calls of that command go there at once.
 - If the leader lacks a command, or differs in another way, it *returns* the batch to its sender.
 
-The request travels as a log entry that every node skips. So by the time the chosen node sees it,
-that node has applied all earlier changes. It executes the batch in its own pipeline, and proposes
-the results, which are checked like any others. The leader starts no other batch until they are
-applied, or until that node has been silent for a second.
+Either request is a *handoff*. It travels as a log entry that every node skips. So by the time the
+chosen node sees it, that node has applied all earlier changes. It executes the batch in its own
+pipeline, and proposes the results, which are checked like any others. The leader starts no other
+batch until they are applied, or until that node has been silent for a second.
 """
 
 import asyncio

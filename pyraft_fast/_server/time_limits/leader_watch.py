@@ -7,6 +7,8 @@ node watches its own oldest batch of writes:
     0.9 s without an answer    it tells all nodes DEPOSE, and asks Raft for the leadership
     1.2 s without progress     it resends its batches, in case the leader has dropped them
 
+The second step is a *forced transfer*.
+
 While a write is merely slow, the leader's watchdog sends BUSY, which starts all three counts again.
 Timers, leader tasks and eviction need the leader's serving process too. So a follower without a
 batch also probes, once the leader no longer reports that it is ready, and takes over after 5 s.
