@@ -96,7 +96,7 @@ check-macos: $(VENV)/.ready-test
 
 ## The tests of ext/, the fuzzers and loaded clusters under gcc's ASan and UBSan. Any report fails it.
 SANITIZED_TESTS ?= tests/unit/native tests/unit/handlers \
-    tests/e2e/test_redis_benchmark.py tests/e2e/test_crash_rounds.py
+    tests/e2e/clients/test_redis_benchmark.py tests/e2e/failures/test_crash_rounds.py
 sanitize: COUNT = 20000
 sanitize:
 	$(call copy-tree,build/sanitize)
@@ -156,7 +156,7 @@ bench: $(VENV)/.ready-run
 ## Kill -9 rounds, the long form of the test: make crash ROUNDS=200
 ROUNDS ?= 200
 crash: $(VENV)/.ready-test
-	PYRAFT_FAST_TEST_CRASH_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest -s tests/e2e/test_crash_rounds.py $(ARGS)
+	PYRAFT_FAST_TEST_CRASH_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest -s tests/e2e/failures/test_crash_rounds.py $(ARGS)
 
 ## Faults of every kind on real nodes for SECONDS: make hunt SECONDS=600 ARGS="--seed 7"
 SECONDS ?= 600

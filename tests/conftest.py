@@ -28,12 +28,12 @@ ROUNDS_HEAD: Final = f"{'fault':31}{'operations':>11}{'unknown':>9}{'silence':>1
 # Schedule the slowest files first, so that the run does not end by waiting for one of them.
 LONGEST: Final = (
     "tests/repo/test_packaging.py",
-    "tests/e2e/test_upgrades.py",
-    "tests/e2e/test_rig_faults.py",
-    "tests/e2e/test_faults.py",
+    "tests/e2e/changing/test_rollouts_under_load.py",
+    "tests/e2e/failures/test_rig_faults.py",
+    "tests/e2e/failures/test_faults.py",
     "tests/sim/test_bugs.py",
     "tests/sim/test_simulator.py",
-    "tests/e2e/test_sharing.py",
+    "tests/e2e/web/test_shared_node.py",
     "tests/stored/test_folders.py",
     "tests/unit/testing/test_fuzzing.py",
 )

@@ -134,7 +134,7 @@ def test_pods_are_replaced_only_by_eviction_and_have_room_for_snapshots() -> Non
 
 
 def test_the_charts_values_are_those_of_the_stateful_set() -> None:
-    """This needs no Helm. tests/e2e/test_helm.py compares the whole manifests."""
+    """This needs no Helm. tests/e2e/deploying/test_helm.py compares the whole manifests."""
     values = yaml.safe_load((ROOT / "examples/helm/values.yaml").read_text())
     spec = yaml.safe_load((ROOT / "examples/kubernetes/statefulset.yaml").read_text())["spec"]
     (container,) = spec["template"]["spec"]["containers"]

@@ -1,4 +1,4 @@
-"""The texts of errors are replaced whole. `tests/e2e/test_page_privacy.py` provokes real ones."""
+"""The texts of errors are replaced whole. The e2e test of the page's privacy provokes real ones."""
 
 from pyraft_fast._output.public_figures import public_figures
 

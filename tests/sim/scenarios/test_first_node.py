@@ -1,4 +1,4 @@
-"""A member without `-e` loses its disk. tests/e2e/test_never_empty.py has calls that come late."""
+"""A member without `-e` loses its disk. The e2e tests have calls that come late."""
 
 import pytest
 

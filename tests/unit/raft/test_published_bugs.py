@@ -2,7 +2,7 @@
 
 Each test is named after the report. Its docstring says in our words what went wrong there, and its
 assertions say what happens here. Bugs about addresses, ports and startup are in
-tests/unit/consensus/test_published_bugs.py and tests/e2e/test_published_bugs.py.
+tests/unit/consensus/test_published_bugs.py and tests/e2e/failures/test_published_bugs.py.
 """
 
 import pytest

@@ -1,6 +1,6 @@
 """With `dedicated=True`, a new interpreter imports the program and runs its node.
 
-test_hosts.py takes that process through reloads, kills and recycled workers.
+test_untidy_application.py takes that process through reloads, kills and recycled workers.
 """
 
 import contextlib

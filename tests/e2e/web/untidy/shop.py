@@ -1,4 +1,4 @@
-"""An application that does at import time what real ones do. See test_hosts.py."""
+"""An application that does at import time what real ones do. See test_untidy_application.py."""
 
 import json
 import logging

@@ -1,0 +1,1 @@
+"""Backups, archives, restores and purges, as in docs/backup.md."""

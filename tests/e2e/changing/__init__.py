@@ -1,0 +1,1 @@
+"""Releases of a user's program, as in docs/changing.md."""

@@ -1,0 +1,1 @@
+"""Containers, Kubernetes and servers, as in docs/deploy.md."""

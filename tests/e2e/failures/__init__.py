@@ -1,0 +1,1 @@
+"""Crashes, partitions and damaged files, as in docs/guarantees.md and docs/troubleshooting.md."""

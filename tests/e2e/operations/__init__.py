@@ -1,0 +1,1 @@
+"""Starting, stopping, upgrading and watching nodes, as in docs/operations.md."""

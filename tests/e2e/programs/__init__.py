@@ -1,0 +1,1 @@
+"""Nodes inside programs, with machines, handlers and tasks."""

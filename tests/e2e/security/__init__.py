@@ -1,0 +1,1 @@
+"""Passwords, secrets, certificates and users, as in docs/security.md."""

@@ -1,0 +1,1 @@
+"""Nodes in web servers, as in docs/web.md."""
