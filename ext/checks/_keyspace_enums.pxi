@@ -1,4 +1,5 @@
-# Replaces the members of str and int enums by their values. Included by _keyspace.pyx.
+# Replaces the members of str and int enums by their values.
+# Included by _keyspace.pyx. Uses its parts data, storable, values.
 #
 # A handler may store `Status.PAID`, but a snapshot holds only "paid". A later handler that reads
 # `.name` would then fail only on restarted nodes. So all nodes store "paid" when the handler ends.

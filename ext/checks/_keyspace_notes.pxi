@@ -1,4 +1,5 @@
-# Records what a program's write handler does to deadlines. Included by _keyspace.pyx.
+# Records what a program's write handler does to deadlines.
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # When the handler ends, its wrapper uses these notes to clean up deadlines, and to object to likely
 # mistakes. Most runs need neither collection, so each is None until it is used.

@@ -1,4 +1,5 @@
-# Checks whether a whole value can be stored, and copies values. Included by _keyspace.pyx.
+# Checks whether a whole value can be stored, and copies values.
+# Included by _keyspace.pyx. Uses its parts copies, digest, packed, stored_list, values.
 #
 # _keyspace_values.pxi says what *storable* means. The variable `held` is always a container's
 # contents (`contents_of`).

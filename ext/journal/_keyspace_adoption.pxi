@@ -1,4 +1,6 @@
-# Gives homes to all containers in a value. Included by _keyspace.pyx.
+# Gives homes to all containers in a value.
+# Included by _keyspace.pyx. Uses its parts data, enums, homes, logs, review, storable, stored_list,
+# values.
 #
 # A key's value is adopted when a handler first fetches it, and a new value once its handler has
 # committed. On the way, each plain list is replaced by a `StoredList`. A container that has a home
@@ -9,8 +11,6 @@
 #
 # Sets, sorted sets and streams have no barrier, and keep their homes only while they have a log.
 # The containers around one are therefore adopted again at each fetch.
-#
-# Uses _keyspace_homes.pxi, `splice` from _keyspace_logs.pxi, and _keyspace_enums.pxi.
 
 
 @cython.final

@@ -1,4 +1,5 @@
-# Lets a test cluster find C code that changes a list past the barrier. Included by _keyspace.pyx.
+# Lets a test cluster find C code that changes a list past the barrier.
+# Included by _keyspace.pyx. Uses its parts homes, tracker, values.
 #
 # A real node would neither undo nor check such a change. An audit keeps a *shadow* of every list in
 # the values that a handler fetches, makes each change that the barrier hears of there too, and

@@ -1,4 +1,6 @@
-# Hears of each change to a container that has a home or a log. Included by _keyspace.pyx.
+# Hears of each change to a container that has a home or a log.
+# Included by _keyspace.pyx. Uses its parts adoption, data, finder, homes, journal, logs, tracker,
+# values.
 #
 # Reads are Python's own, so C code sees exactly what a handler sees. Changes pass here first: a
 # dict's through a watcher of CPython, and a list's through its methods (_keyspace_lists.pxi).
@@ -14,8 +16,6 @@
 #
 # The hole is C code that changes a list behind its class. _keyspace_heaps.pxi closes it for
 # `heapq`, and _keyspace_audit.pxi reports any other library that does so.
-#
-# Uses _keyspace_homes.pxi, _keyspace_logs.pxi, _keyspace_finder.pxi and _keyspace_adoption.pxi.
 
 cdef extern from "Python.h":
     ctypedef enum PyDict_WatchEvent:

@@ -1,9 +1,8 @@
-# Verifies that a container is where its home claims. Included by _keyspace.pyx.
+# Verifies that a container is where its home claims.
+# Included by _keyspace.pyx. Uses its parts homes, logs, values.
 #
 # One lookup in a deque or a tuple takes time in proportion to its length. A handler may change all
 # their records, so a `Finder` indexes those that it is asked about often.
-#
-# Uses _keyspace_homes.pxi and _keyspace_logs.pxi.
 
 cdef enum:
     SCANNED_TUPLE_MAX = 16  # elements

@@ -1,4 +1,5 @@
-# Lets `heapq` work on a `StoredList`. Included by _keyspace.pyx.
+# Lets `heapq` work on a `StoredList`.
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # Its C functions change any list directly, past the methods that tell the barrier. So in a program
 # whose handlers use them, heap_detours.h leads them here for a stored list. These functions make

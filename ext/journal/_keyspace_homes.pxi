@@ -1,4 +1,5 @@
-# Knows where each container is that a handler can reach. Included by _keyspace.pyx.
+# Knows where each container is that a handler can reach.
+# Included by _keyspace.pyx. Uses its parts data, growing_values, guard, values.
 #
 # The barrier is told which dict or list changes, but not where that is. The digest needs the place,
 # or nodes that book different seats would agree. So does the limit on depth, and so does telling a
@@ -17,7 +18,7 @@
 # be gone, so it is looked up in the table before it is used (_keyspace_finder.pxi).
 #
 # A tuple has no home, and its containers share its place. A set or sorted set is listed under its
-# dict. Uses `dict_of` from _keyspace_growth.pxi.
+# dict.
 
 from libc.stdint cimport uint8_t, uint32_t
 

@@ -1,4 +1,6 @@
-# Makes a write handler or a script all or nothing, and a read harmless. Included by _keyspace.pyx.
+# Makes a write handler or a script all or nothing, and a read harmless.
+# Included by _keyspace.pyx. Uses its parts adoption, audit, barrier, data, digest, growing_values,
+# guard, homes, logs, review, storable, stored_list, strings, tracker, values.
 #
 # A node has one journal for all its stores. Between `begin` and the end of the run, everything that
 # is about to change gets a log (_keyspace_logs.pxi). `undo` takes the logs back, newest first, and
@@ -16,8 +18,6 @@
 #
 # A message cannot be taken back, and so waits in `on_commit`. An index follows the data, and so
 # asks with `on_undo` to be told.
-#
-# Uses _keyspace_homes.pxi, _keyspace_logs.pxi and _keyspace_adoption.pxi.
 
 cdef extern from *:
     """

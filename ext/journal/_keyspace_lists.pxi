@@ -1,10 +1,8 @@
-# The methods with which stored lists, and hashes whose fields expire, pass the barrier. Included by
-# _keyspace.pyx.
+# The methods with which stored lists, and hashes whose fields expire, pass the barrier.
+# Included by _keyspace.pyx. Uses its parts barrier, homes, logs, review.
 #
 # `guard` puts each of them beside the class's own method, which still serves every container that
 # is not in the table of homes. They leave errors to that method too, so that those read as usual.
-#
-# Uses `change` from _keyspace_barrier.pxi.
 
 from operator import index as as_index
 

@@ -1,4 +1,5 @@
-# The journal's logs, each of which can undo the changes of one thing. Included by _keyspace.pyx.
+# The journal's logs, each of which can undo the changes of one thing.
+# Included by _keyspace.pyx. Uses its parts data, deadlines, homes, journal, storable, strings.
 #
 # A log begins before the first change of its `target`, and `undo` restores that very object. It
 # holds only what has changed, so that its cost does not depend on the target's size:
@@ -16,8 +17,6 @@
 # on packing, and so differs between nodes.
 #
 # The journal drops all logs at the end of a run, so the garbage collector need not know them.
-#
-# Uses _keyspace_homes.pxi.
 
 from cpython.dict cimport PyDict_SetDefault
 from cpython.mem cimport PyMem_Free, PyMem_Realloc

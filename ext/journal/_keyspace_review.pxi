@@ -1,4 +1,6 @@
-# Checks and digests what a handler has done, before its journal commits. Included by _keyspace.pyx.
+# Checks and digests what a handler has done, before its journal commits.
+# Included by _keyspace.pyx. Uses its parts adoption, data, digest, enums, finder, homes, logs,
+# storable, values.
 #
 # The review starts at each key that the handler has fetched or assigned, and walks down:
 #
@@ -14,8 +16,6 @@
 #
 # On the way, the review lists the places that have got containers. After the commit, the journal's
 # own references are gone, and `settle` adopts those values (_keyspace_adoption.pxi).
-#
-# Uses _keyspace_finder.pxi, _keyspace_logs.pxi, _keyspace_digest.pxi and _keyspace_storable.pxi.
 
 cdef enum:
     PLAIN_TUPLE_VALUES_MAX = 64  # a larger tuple is treated like a list

@@ -1,4 +1,6 @@
-# Runs a program's write handler as a transaction. Included by _keyspace.pyx.
+# Runs a program's write handler as a transaction.
+# Included by _keyspace.pyx. Uses its parts data, journal, outcome, review, storable, tracker,
+# values.
 #
 #     begin ──► the handler ──► the review ──► commit ──► settle ──► messages
 #                    │ raises        │ refuses

@@ -16,22 +16,26 @@ memory, and avoids long pauses when large dicts grow or are freed.
 
 The parts
 ---------
-Four folders are included here. They form one extension, so that the checks, which run for every
-key, can inline the dict's functions. `tests/repo/test_layers.py` checks which may use which.
+Six folders are included here. They form one extension, so that the checks, which run for every key,
+can inline the dict's functions. The part *tracker* is the file `_keyspace_tracker.pxi`, and so on.
+Each part begins with the parts that it uses, and `tests/repo/test_layers.py` checks that.
 
 `ext/keyspace` is the dict, `PackedDict`. It uses nothing from the others.
 
     kinds of values          values, stored_list, survey
     saving memory            dict, packed, texts, views, strings, raw
-    avoiding pauses          growing, growth, freeing
+    avoiding pauses          growing_dict, growing_values, freeing
 
-`ext/checks` has its subclass `Keyspace`, and the checks on handlers. Start with the tracker.
+`ext/access` has its subclass `Keyspace`, which decides what the running code may see and change.
+Start with the tracker.
 
-    who may change what      tracker, data, deadlines, guard, reading, copies
-    checking write handlers  notes, storable, enums
-    comparing nodes          digest, changes, outcome, depth
+    reads and changes        tracker, data, deadlines, guard, reading, copies
     the time of a command    moments
     WATCH, blocked clients   listeners
+
+`ext/checks` checks what write handlers store: storable, enums, notes.
+
+`ext/digests` lets nodes compare their data: digest, changes, outcome, depth.
 
 `ext/journal` makes a handler or script all or nothing. Start with the journal.
 
@@ -41,7 +45,7 @@ key, can inline the dict's functions. `tests/repo/test_layers.py` checks which m
     checking them            review
 
 `ext/legacy` checks write handlers below level 12, which have no journal, and the values that those
-have left behind. The checks call it in a few places.
+have left behind. `ext/access` calls it in a few places.
 
 `_store` owns the keyspaces, and has the slow paths. Old logs must replay exactly, so some
 branches keep what older levels did. `sizes` holds the limits from `_base/thresholds.py`.
@@ -153,8 +157,8 @@ include "_keyspace_values.pxi"
 include "_keyspace_survey.pxi"
 include "_keyspace_texts.pxi"
 include "_keyspace_packed.pxi"
-include "_keyspace_growing.pxi"
-include "_keyspace_growth.pxi"
+include "_keyspace_growing_dict.pxi"
+include "_keyspace_growing_values.pxi"
 include "_keyspace_dict.pxi"
 include "_keyspace_strings.pxi"
 include "_keyspace_raw.pxi"

@@ -1,4 +1,5 @@
-# The dict that packs its values and grows in steps. Included by _keyspace.pyx.
+# The dict that packs its values and grows in steps.
+# Included by _keyspace.pyx. Uses its parts growing_dict, growing_values, packed, values.
 
 cdef enum:
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one

@@ -1,4 +1,5 @@
-# Frees large values a few elements at a time. Included by _keyspace.pyx.
+# Frees large values a few elements at a time.
+# Included by _keyspace.pyx. Uses its parts packed, survey, values.
 #
 # Dropping the last reference to a huge set frees all its members at once, while clients wait. So
 # after UNLINK or expiry, `_store.background_jobs` keeps the value and calls `free_some`.

@@ -1,4 +1,5 @@
-# Packs values into their snapshot encoding to save memory. Included by _keyspace.pyx.
+# Packs values into their snapshot encoding to save memory.
+# Included by _keyspace.pyx. Uses its parts stored_list, texts, values.
 #
 # We pack small collections that have not been used lately, and *wide* strings, for which Python
 # takes two or four bytes per character. Nobody may notice it, so a collection is packed only if

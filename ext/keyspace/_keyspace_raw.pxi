@@ -1,4 +1,5 @@
-# Keeps raw texts out of a program's sight. Included by _keyspace.pyx.
+# Keeps raw texts out of a program's sight.
+# Included by _keyspace.pyx. Uses its parts dict, packed, stored_list, strings, values.
 #
 # Built-in commands can work with a raw text (_raw_text.pyx), but a program expects a str.
 #

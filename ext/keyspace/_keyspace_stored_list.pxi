@@ -1,4 +1,5 @@
-# The class of the lists that handlers get from the data. Included by _keyspace.pyx.
+# The class of the lists that handlers get from the data.
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # Python reports the changes of a dict, but not those of a list. So a list that a handler can reach
 # is an instance of `StoredList`, whose methods the journal guards (_keyspace_lists.pxi). In all

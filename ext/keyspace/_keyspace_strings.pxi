@@ -1,4 +1,5 @@
-# Byte-level access to stored strings. Included by _keyspace.pyx.
+# Byte-level access to stored strings.
+# Included by _keyspace.pyx. Uses its parts dict, packed.
 #
 # Commands address a string by byte, but a str is indexed by character, and neither str nor bytes
 # can be changed. A packed string is a msgpack header followed by the raw bytes, so STRLEN, GETRANGE

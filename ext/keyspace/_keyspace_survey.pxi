@@ -1,4 +1,5 @@
-# A quick walk over all of a container, within a budget. Included by _keyspace.pyx.
+# A quick walk over all of a container, within a budget.
+# Included by _keyspace.pyx. Uses its parts stored_list, values.
 #
 # A *survey* only reads. It counts the values, and reports whether the container has shared parts,
 # members of enums or unstorable values. A part counts as shared if it has more than one reference.

@@ -1,4 +1,5 @@
-# Reads and writes the strings and scores inside a packed value. Included by _keyspace.pyx.
+# Reads and writes the strings and scores inside a packed value.
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # The bytes are msgpack. A `Cursor` points at the first byte of a value, which gives its type.
 

@@ -1,4 +1,5 @@
-# The kinds of values, and which of them can be stored. Included by _keyspace.pyx.
+# The kinds of values, and which of them can be stored.
+# Included by _keyspace.pyx. Uses its part stored_list.
 #
 # A value is *storable* if it survives a snapshot unchanged. Any other would leave a node with
 # different data after a restart. So types are compared exactly: an instance of a subclass would

@@ -1,4 +1,5 @@
-# Reads and changes a packed collection without unpacking it. Included by _keyspace.pyx.
+# Reads and changes a packed collection without unpacking it.
+# Included by _keyspace.pyx. Uses its parts dict, packed, texts, values.
 #
 # Unpacking a hash for one HGET would create an object for every field. A *view* works on the
 # msgpack bytes instead. Those are a header and a row of *entries*, at which a `Cursor` points:

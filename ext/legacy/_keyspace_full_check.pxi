@@ -1,4 +1,5 @@
-# Digests and validates all of a large value. Included by _keyspace.pyx.
+# Digests and validates all of a large value.
+# Included by _keyspace.pyx. Uses its parts data, digest, enums, values.
 #
 # The checks after a handler see only a few entries of a large container. A later log entry makes
 # every node look at the rest; `_store.full_checks` applies it. The nodes also compare all their

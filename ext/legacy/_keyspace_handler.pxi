@@ -1,4 +1,6 @@
-# Runs a write handler below level 12, and the checks that follow it. Included by _keyspace.pyx.
+# Runs a write handler below level 12, and the checks that follow it.
+# Included by _keyspace.pyx. Uses its parts data, deadlines, old_notes, storable, tracker, values,
+# writing.
 #
 # A handler changes stored lists and dicts directly, so we learn what it has done only when it ends.
 # It is not a transaction: if it raises, its changes stay. So the checks run in that case too.

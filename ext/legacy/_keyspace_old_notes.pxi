@@ -1,4 +1,5 @@
-# Records the keys that a handler touches below level 12. Included by _keyspace.pyx.
+# Records the keys that a handler touches below level 12.
+# Included by _keyspace.pyx. Uses its parts data, digest, packed, strings, writing.
 #
 # The tracker adds a note at each access. The notes tell whether a handler that has failed has
 # changed data, and whether an undo has restored them. They leave out what `node.call` does.

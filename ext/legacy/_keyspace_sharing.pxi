@@ -1,4 +1,5 @@
-# Finds and copies the lists and dicts that are in two places. Included by _keyspace.pyx.
+# Finds and copies the lists and dicts that are in two places.
+# Included by _keyspace.pyx. Uses its parts data, storable, survey, values, writing.
 #
 # After `order["address"] = customer["address"]`, a change to one address would show in both, but
 # not on a node that has loaded a snapshot since. A part with a single reference is certainly not

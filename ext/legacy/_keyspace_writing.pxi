@@ -1,4 +1,6 @@
-# Validates what write handlers store below level 12. Included by _keyspace.pyx.
+# Validates what write handlers store below level 12.
+# Included by _keyspace.pyx. Uses its parts data, enums, old_notes, packed, sharing, storable,
+# survey, values.
 #
 # A list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
 # Assignments are checked as they happen. In-place changes are checked when the handler ends.

@@ -278,10 +278,12 @@ def test_the_keyspaces_dict_translates_without_the_checks(tmp_path: Path) -> Non
 
 
 def cython_names(path: Path) -> tuple[set[str], set[str]]:
-    """The functions and classes that an included file defines, and all other names in its code."""
+    """The functions and classes that an included file defines, and the others that it uses."""
     code = re.sub(r'(?s)""".*?"""|#[^\n]*', "", path.read_text())
     defined = {*re.findall(r"(?m)^(?:cdef class |c?p?def [^(=\n]*?(?=\w+\())(\w+)", code)}
-    return defined, {*re.findall(r"(?<![.\w])\w+", code)} - defined
+    bodies = re.sub(r"(?m)^ *c?p?def [^(=\n]*\(", "", code)
+    called = re.findall(r"(?<![.\w])\w+(?=\()", bodies)
+    return defined, {*called, *re.findall(r"(?<![.\w])_?[A-Z]\w+", code)} - defined
 
 
 def test_each_file_of_the_keyspaces_dict_uses_only_those_before_it() -> None:
@@ -294,9 +296,19 @@ def test_each_file_of_the_keyspaces_dict_uses_only_those_before_it() -> None:
         used_before |= used
 
 
+def test_each_part_of_the_keyspace_begins_with_the_parts_that_it_uses() -> None:
+    paths = {path.stem.removeprefix("_keyspace_"): path for path in ROOT.glob("ext/*/_keyspace_*")}
+    defined = {part: cython_names(path)[0] for part, path in paths.items()}
+    for part, path in paths.items():
+        text = path.read_text()
+        listed = re.search(r"Uses (?:none|its parts?([^.]*))", text)[1] or ""
+        used = cython_names(path)[1]
+        assert {*re.findall(r"\w+", listed)} == {one for one in paths if defined[one] & used}, part
+
+
 def test_the_checks_on_handlers_meet_old_levels_in_few_places() -> None:
     old = {name for path in ROOT.glob("ext/legacy/*") for name in cython_names(path)[0]}
-    paths = [*ROOT.glob("ext/checks/*.pxi"), *ROOT.glob("ext/journal/*.pxi")]
+    paths = [path for path in ROOT.glob("ext/*/_keyspace_*.pxi") if path.parent.name != "legacy"]
     used = {path.stem: cython_names(path)[1] & old for path in paths}
     assert {name: names for name, names in used.items() if names} == {
         "_keyspace_data": {"assign_for_old_handler"},

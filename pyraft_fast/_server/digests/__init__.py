@@ -8,7 +8,7 @@ docs/troubleshooting.md tells users what to do then.
 Terms
 -----
 - A *digest* is a 64-bit hash of the changes that a command or a log entry has made. The keyspace
-  records them (`ext/checks/_keyspace_changes.pxi`). Replies, and keys that were only read, are
+  records them (`ext/digests/_keyspace_changes.pxi`). Replies, and keys that were only read, are
   left out, because they may differ between healthy nodes.
 - An entry's *outcome* is the digest of only those commands that we do not trust, such as handlers
   and scripts. It covers what they stored and whether they failed. An entry of plain SETs has none.

@@ -1,4 +1,5 @@
-# Keeps a handler inside its user's keys, and inside one hash slot. Included by _keyspace.pyx.
+# Keeps a handler inside its user's keys, and inside one hash slot.
+# Included by _keyspace.pyx. Uses its part tracker.
 #
 # A restricted user's handler has a `Scope` (`_commands.acl.scope`), which judges each key.
 #

@@ -1,4 +1,5 @@
-# Keeps code that runs on one node from changing the data in place. Included by _keyspace.pyx.
+# Keeps code that runs on one node from changing the data in place.
+# Included by _keyspace.pyx. Uses its parts copies, data, journal, storable, tracker, values.
 #
 # The keyspace can refuse `data["a"] = 1`, but not `data["a"].append(1)`. A read handler may do that
 # to prepare its answer. It gets the stored containers behind the journal's barrier, and its changes

@@ -1,4 +1,5 @@
 # Lets a handler start at recursion depth 0, so that it hits the limit alike on every node.
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # Nodes reach a handler through different numbers of frames. A deeply nested argument could
 # otherwise raise RecursionError on only some of them. recursion_depth.h sets CPython's private

@@ -1,4 +1,5 @@
-# The outcomes of commands that run a program's code or a script. Included by _keyspace.pyx.
+# The outcomes of commands that run a program's code or a script.
+# Included by _keyspace.pyx. Uses its parts digest, moments, texts.
 #
 # We trust built-in commands to be deterministic, and by default digest only a sample of them. A
 # user's code may read a clock or the environment. So such commands are *checked*: every run gets a

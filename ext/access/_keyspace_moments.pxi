@@ -1,4 +1,5 @@
-# The microseconds that programs see as the time. Included by _keyspace.pyx.
+# The microseconds that programs see as the time.
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # Programs use the time as a unique name, as in `ZADD window now now`. But all commands of a log
 # entry have its millisecond. So each run of a write handler or a script gets a *moment* of its own:

@@ -1,4 +1,5 @@
-# Tells three features of Redis which keys a command has touched. Included by _keyspace.pyx.
+# Tells three features of Redis which keys a command has touched.
+# Included by _keyspace.pyx. Uses its part tracker.
 #
 # A program's handler may use any key, so its arguments do not tell. The keyspace reports instead.
 #

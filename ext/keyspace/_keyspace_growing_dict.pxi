@@ -1,4 +1,5 @@
-# A dict that resizes its hash table in steps (dict_growth.h). Included by _keyspace.pyx.
+# A dict that resizes its hash table in steps (dict_growth.h).
+# Included by _keyspace.pyx. Uses none of its other parts.
 #
 # When a dict's table is full, Python builds a larger one at once. With millions of keys, that would
 # stall every node at the same log entry. So we build the next table ahead of time. A *position* is
@@ -41,7 +42,7 @@ cdef class GrowingDict(dict):
     cdef dict_growth growth
     cdef size_t added  # how many keys were ever added
     cdef readonly size_t generation  # changes whenever a position may have got another key
-    cdef dict next_tables  # of its large values, by key; see _keyspace_growth.pxi
+    cdef dict next_tables  # of its large values, by key; see _keyspace_growing_values.pxi
 
     def __cinit__(self):
         self.next_tables = {}

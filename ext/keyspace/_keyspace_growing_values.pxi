@@ -1,4 +1,5 @@
-# Large hashes, sets and sorted sets grow in steps, as the keys do. Included by _keyspace.pyx.
+# Large hashes, sets and sorted sets grow in steps, as the keys do.
+# Included by _keyspace.pyx. Uses its part growing_dict.
 #
 # Each of these values is a dict, or has one. When its table is full, Python would rebuild it at
 # once: 100 ms for a million members, on every node at the same log entry. Instead, each write that

@@ -1,4 +1,5 @@
-# The expiry times of a keyspace's keys. Included by _keyspace.pyx.
+# The expiry times of a keyspace's keys.
+# Included by _keyspace.pyx. Uses its parts digest, guard, tracker, values.
 #
 # `DeadlineTable` (_deadlines.pyx) stores them in the order of expiry. They are replicated data just
 # like values, so this subclass passes each access through the keyspace's tracker. A read cannot set

@@ -1,4 +1,5 @@
-# The digest of what one command has changed. Included by _keyspace.pyx.
+# The digest of what one command has changed.
+# Included by _keyspace.pyx. Uses its parts data, deadlines, digest, tracker.
 #
 # Hashing all data to compare nodes would take too long. Instead, for a sample of the log's entries,
 # each node hashes the keys that each command has changed, and `_server.digests` compares the sums.

@@ -1,4 +1,5 @@
-# The 64-bit digest of a value, by which nodes compare their data. Included by _keyspace.pyx.
+# The 64-bit digest of a value, by which nodes compare their data.
+# Included by _keyspace.pyx. Uses its parts packed, strings, texts, values.
 #
 # Python's `hash` will not do, since it differs between processes and refuses lists and dicts.
 # Digests are recorded, and compared between releases, so no constant or formula here may change.

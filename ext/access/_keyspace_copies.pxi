@@ -1,4 +1,5 @@
-# The copies that a program gets from `node.data` outside a handler. Included by _keyspace.pyx.
+# The copies that a program gets from `node.data` outside a handler.
+# Included by _keyspace.pyx. Uses its parts logs, values.
 #
 # Those of threads and callbacks are read-only, since a change is probably meant for the data.
 #

@@ -1,4 +1,6 @@
-# Decides what the running code may change, and reports what it touches. Included by _keyspace.pyx.
+# Decides what the running code may change, and reports what it touches.
+# Included by _keyspace.pyx. Uses its parts changes, data, digest, guard, journal, listeners, notes,
+# old_notes, reading, writing.
 #
 # All nodes must have the same data. So only code that every node runs may change them, and only to
 # values that survive a snapshot. One state, the `Runner`, says whose code is running:

@@ -1,4 +1,7 @@
-# The dict that handlers see as `node.data`, with all of its checks. Included by _keyspace.pyx.
+# The dict that handlers see as `node.data`, with all of its checks.
+# Included by _keyspace.pyx. Uses its parts adoption, copies, deadlines, dict, growing_values,
+# guard, handler, homes, journal, logs, packed, raw, storable, stored_list, strings, tracker,
+# transaction, values, views.
 
 cdef enum:
     WARNED_BYTES = 8 << 20  # of raw texts that were decoded for programs
