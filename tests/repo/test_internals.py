@@ -24,7 +24,7 @@ class Internal(NamedTuple):
 
 def at_import(function: str) -> str:
     """The pattern of a call in a statement at the top level of a Cython module."""
-    return rf"(?m)^(\w[\w ]* = )?{function}\(\)"
+    return rf"(?m)^(\w[\w :]* = )?{function}\(\)"
 
 
 INTERNALS = {
@@ -88,6 +88,7 @@ INTERNALS = {
             "_records.pyx": "a read hands unshared objects to its caller without encoding them",
             "_snapshot.pyx": "the search for aliases remembers only containers that may be shared",
             "_watch.pyx": "a query compares only the values that its command still holds",
+            "machines/_values/by_identity.py": "the facts about a dead record are dropped",
         },
     ),
     "the address of an object's dict": Internal(

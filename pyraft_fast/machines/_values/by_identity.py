@@ -15,7 +15,15 @@ def _references(entry: tuple[Any, Any]) -> int:
     return sys.getrefcount(entry[0])
 
 
-UNUSED: Final = _references((object(), None))  # the count of an object that only its entry has
+def check_reference_counts() -> int:
+    """Return the count of an object that only its entry has. Raises ImportError."""
+    unused, held = _references((object(), None)), object()
+    if _references((held, None)) <= unused:
+        raise ImportError("reference counts do not show which objects are in use")
+    return unused
+
+
+UNUSED: Final = check_reference_counts()
 
 
 class ByIdentity[T]:

@@ -13,6 +13,7 @@ import msgspec
 
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.pydantic_internals import config_of
 from pyraft_fast.machines._values.records import list_fields
 
 
@@ -42,7 +43,7 @@ def has_custom_output(cls: Any) -> bool:
 
 def ignores_extras(cls: Any) -> bool:
     """Whether a class asks for undeclared keys to be left out, as pydantic's do by default."""
-    config = getattr(cls, "model_config" if models.is_model(cls) else "__pydantic_config__", {})
+    config = config_of(cls) if models.is_validated(cls) else {}
     default = "ignore" if models.is_validated(cls) else "forbid"
     return (config.get("extra") or default) == "ignore"
 

@@ -22,8 +22,8 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.by_identity import SWEEP_COUNT_MIN, ByIdentity
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.values.test_losses import BERLIN, Seasonal, at
 from tests.unit.machines.values.ways import answered, form_of, replaying, sent, stored
+from tests.unit.machines.values.zones import BERLIN, Seasonal, at
 
 
 def typed(function: Callable[..., Any], **hints: Any) -> Any:

@@ -3,7 +3,7 @@
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, make_dataclass
-from datetime import datetime, timedelta, timezone, tzinfo
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from itertools import count, repeat
 from typing import Any, NamedTuple
@@ -19,21 +19,9 @@ from pyraft_fast import Index
 from pyraft_fast.machines._refusal import refusal_of_machines
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, model, replaying, sent, stored
+from tests.unit.machines.values.zones import BERLIN, Seasonal, at
 
 URL = TypeAdapter(HttpUrl).validate_python("https://example.org/a")
-
-
-class Seasonal(tzinfo):
-    """A zone with summer time, like those of dateutil and pytz."""
-
-    def utcoffset(self, when: datetime | None) -> timedelta | None:
-        return None if when is None else timedelta(hours=2 if 3 < when.month < 11 else 1)
-
-    def dst(self, when: datetime | None) -> None:
-        return None
-
-    def tzname(self, when: datetime | None) -> str:
-        return "Seasonal"
 
 
 class Moment(datetime):
@@ -48,11 +36,6 @@ class Step(BaseModel):
     tries: int = 0
 
 
-def at(zone: tzinfo) -> datetime:
-    return datetime(2026, 3, 1, 9, tzinfo=zone)
-
-
-BERLIN = at(ZoneInfo("Europe/Berlin"))
 OFFSET = at(timezone(timedelta(hours=1)))
 
 
