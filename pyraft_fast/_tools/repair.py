@@ -36,7 +36,7 @@ from pyraft_fast._tools.data.stored_machines import (
 )
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, printable
 from pyraft_fast.machines._classes.repairs import ITEMS_MAX, REPAIR, Action, Copy
-from pyraft_fast.machines._repair_preview import Plan
+from pyraft_fast.machines._repair_preview import RepairPlan
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.schema import TABLE
@@ -110,11 +110,11 @@ class Repair:
         self._command, self._action = command, action
         self._machine, self._attribute = machine, attribute
         self.outcome = Outcome()
-        reply = self._ask(Plan(action, []))
+        reply = self._ask(RepairPlan(action, []))
         self.is_dict: bool = reply["is_dict"]
         self._stored_name: str = reply["stored_name"]
 
-    def _ask(self, plan: Plan) -> dict[str, Any]:
+    def _ask(self, plan: RepairPlan) -> dict[str, Any]:
         try:
             words = self._machine, self._attribute, "REPAIR", msgspec.msgpack.encode(plan)
             reply: dict[str, Any] = json.loads(self._command("RAFT.STATE", *words))
@@ -124,7 +124,7 @@ class Repair:
             raise
         return reply
 
-    def preview(self, plan: Plan) -> list[Change]:
+    def preview(self, plan: RepairPlan) -> list[Change]:
         """Ask what a plan would change."""
         items = self._ask(plan)["items"]
         return [Change(word=plan.items[item.pop("at")][1], **item) for item in items]
@@ -135,15 +135,17 @@ class Repair:
         if not self.is_dict:
             if (stored := source.value_of(field)) is None:
                 raise RaftException(f"the source has no value for {self._attribute}")
-            return self.preview(Plan(Action.COPY, [(b"", encode(Copy(stored, None)))], described))
+            return self.preview(
+                RepairPlan(Action.COPY, [(b"", encode(Copy(stored, None)))], described)
+            )
 
         # Only a node can turn keys into names, which it does for any plan.
-        named = self.preview(Plan(Action.DELETE, [(raw(key), b"") for key in keys]))
+        named = self.preview(RepairPlan(Action.DELETE, [(raw(key), b"") for key in keys]))
         items = self._items_in(source)
         if absent := [change.key for change in named if change.name not in items]:
             raise RaftException(f"the source has no item {printable(', '.join(absent))}")
         copies = [self._copy(source, change.name, items[change.name]) for change in named]
-        return self.preview(Plan(Action.COPY, copies, described))
+        return self.preview(RepairPlan(Action.COPY, copies, described))
 
     def preview_missing(self, source: StoredMachine) -> list[Change]:
         """Ask which of the source's items the cluster lacks."""
@@ -152,7 +154,9 @@ class Repair:
         changes, done = [], 0
         with ProgressLine(sys.stderr) as progress:
             for page in _in_pages(copies, lambda copy: len(copy[1])):
-                changes += self.preview(Plan(Action.COPY, page, described, is_for_missing=True))
+                changes += self.preview(
+                    RepairPlan(Action.COPY, page, described, is_for_missing=True)
+                )
                 done += len(page)
                 progress.show(f"comparing: {len(changes):,} items are missing", done, len(items))
         return changes
@@ -177,7 +181,7 @@ class Repair:
         whole = source.value_of(field)
         if not isinstance(whole, bytes):  # then it is no dict either, and the node refuses its type
             whole = encode({})
-        reply = self._ask(Plan(Action.COPY, [], described, whole=whole))
+        reply = self._ask(RepairPlan(Action.COPY, [], described, whole=whole))
         items: dict[str, Any] = decode(b64decode(reply["split"]))
         return items
 
@@ -304,7 +308,7 @@ def _preview(
             wanted = "a key and a value" if repair.is_dict else "a value and no key"
             raise ConfigError(f"for this field, `set` takes {wanted}")
         key, value = words if repair.is_dict else ("", words[0])
-        return repair.preview(Plan(action, [(raw(key), raw(value))]))
+        return repair.preview(RepairPlan(action, [(raw(key), raw(value))]))
 
     if not repair.is_dict and (words or action is Action.DELETE):
         raise ConfigError("this field is not a dict, so it can only be set or copied as a whole")
@@ -313,7 +317,7 @@ def _preview(
     if source is not None:
         changes = repair.preview_named(words, source)
     elif words:
-        changes = repair.preview(Plan(action, [(raw(key), b"") for key in words]))
+        changes = repair.preview(RepairPlan(action, [(raw(key), b"") for key in words]))
     else:
         raise ConfigError("name the keys to delete")
     return [*{change.name: change for change in changes}.values()]  # a key may be given twice

@@ -33,7 +33,7 @@ BINARY: Final = (bytes, bytearray, memoryview)
 PLAIN_TEXT: Final = re.compile(rb"[ -\[\]-~]*")  # without backslashes, which look like escapes
 
 
-class Plan(msgspec.Struct):
+class RepairPlan(msgspec.Struct):
     """A repair that has yet to be shown."""
 
     action: Action
@@ -53,7 +53,7 @@ def preview_repair(lineage: Lineage, attribute: str, word: str) -> str:
     For a plan with `whole`, the reply also has `split`: its stored items by name, as msgpack.
     """
     try:
-        plan = msgspec.msgpack.decode(raw(word), type=Plan)
+        plan = msgspec.msgpack.decode(raw(word), type=RepairPlan)
     except msgspec.DecodeError as error:
         raise CommandError(f"this is no plan of `pyraft-fast repair`: {error}") from None
     if len(plan.items) > ITEMS_MAX:
@@ -132,7 +132,7 @@ def _shown_bytes(data: bytes) -> str:
     return f"<{count} in hex: {data.hex()}>"
 
 
-def _change(field: RepairedField, plan: Plan, name: str, word: bytes) -> dict[str, Any]:
+def _change(field: RepairedField, plan: RepairPlan, name: str, word: bytes) -> dict[str, Any]:
     """Describe the change to one item. It is empty for an item that the plan leaves out."""
     field.check(plan.action)
     form, before = field.form, field.stored(name)

@@ -17,7 +17,7 @@ import msgspec
 from pyraft_fast import Index, Machine, read, write
 from pyraft_fast._store.words import text
 from pyraft_fast.machines._classes.repairs import REPAIR, Action, Copy
-from pyraft_fast.machines._repair_preview import Plan
+from pyraft_fast.machines._repair_preview import RepairPlan
 from pyraft_fast.machines._values.plain import encode
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful, is_surprised
@@ -88,7 +88,7 @@ class Repairers(Kind):
         word = (
             encode(Copy(encode(box), None)) if action is Action.COPY else json.dumps(box).encode()
         )
-        plan = text(msgspec.msgpack.encode(Plan(action, [(key.encode(), word)])))
+        plan = text(msgspec.msgpack.encode(RepairPlan(action, [(key.encode(), word)])))
         preview = await client.ask("raft.state", "shelf", "boxes", "repair", plan)
         if not isinstance(preview, str) or "problem" in (item := json.loads(preview)["items"][0]):
             return

@@ -27,7 +27,7 @@ from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import Migration
-from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.plan import ReleasePlan
 from pyraft_fast.machines._versions.registry import Registry
 
 DEFINITIONS_SHOWN: Final = 10
@@ -126,20 +126,20 @@ class Rehearsal:
             lineage.examine()
             release = lineage.releases.get(lineage.active)
             if release and not (lineage.conflict and lineage.next):
-                self._begin(Plan(lineage, release))
+                self._begin(ReleasePlan(lineage, release))
         for lineage in lineages:
             try:
                 self._migrate(lineage)
             except CommandError as error:
                 self.failures.append(str(error))
                 if lineage.next:
-                    self._begin(Plan(lineage, lineage.next))
+                    self._begin(ReleasePlan(lineage, lineage.next))
             else:
                 self.failures += _unreadable(lineage, self._progress)
         for plan in self._unfinished.values():
             plan.finish(self._has_migrated)
 
-    def _begin(self, plan: Plan) -> None:
+    def _begin(self, plan: ReleasePlan) -> None:
         """Note the data as a class finds them, which ends the plan of the class before it."""
         name = plan.transition.lineage.name
         if name in self._unfinished:

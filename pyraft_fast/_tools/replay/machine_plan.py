@@ -16,7 +16,7 @@ from pyraft_fast._tools.replay.survey import Tally, survey
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.field_verdicts import old_values
-from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.plan import ReleasePlan
 from pyraft_fast.machines._versions.schema import TABLE, field_of_path, record_fields
 from pyraft_fast.machines._versions.stored_paths import FieldData
 from pyraft_fast.machines._versions.stores import size_of
@@ -38,7 +38,7 @@ class Row(NamedTuple):
 class MachinePlan:
     """Make this before a class takes over the copy of the data, and `finish` it afterwards."""
 
-    def __init__(self, plan: Plan, progress: Progress) -> None:
+    def __init__(self, plan: ReleasePlan, progress: Progress) -> None:
         self._progress = progress
         self._plan = plan
         self._transition = transition = plan.transition

@@ -17,9 +17,8 @@ from typing import Annotated, Any, Final, get_args, get_origin
 from msgspec import UNSET, ValidationError
 
 from pyraft_fast.machines._values import models, pydantic_internals, validation
-from pyraft_fast.machines._values.hints import underlying
+from pyraft_fast.machines._values.hints import COLLECTIONS, MAPPINGS, underlying
 from pyraft_fast.machines._values.limits import RULES, Limit
-from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
 
 type Check = Callable[[Any], Any]  # returns the value, or raises ValidationError
 LIBRARIES: Final = ("msgspec", "annotated_types", "pydantic")

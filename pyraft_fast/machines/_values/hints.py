@@ -10,7 +10,7 @@ import operator
 import sys
 import types
 from annotationlib import Format, get_annotations
-from collections import ChainMap
+from collections import ChainMap, Counter, abc, defaultdict, deque
 from collections.abc import Collection, Iterator
 from typing import (
     Annotated,
@@ -38,6 +38,14 @@ from pyraft_fast.machines._values.times import real_class
 type Scope = tuple[Any, ...]
 QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
 COMPARED_DEPTH_MAX: Final = 24  # two aliases that contain themselves could be compared forever
+# For each annotation of a collection, the class as which its values come back.
+COLLECTIONS: Final = {
+    list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
+    abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
+    deque: deque,
+}  # fmt: skip
+# The annotations that are stored as dicts. `OrderedDict` has two formats, and its own codec.
+MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 
 
 class Resolved(NamedTuple):

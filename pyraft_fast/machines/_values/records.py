@@ -8,7 +8,7 @@ declare their fields and defaults differently. `list_fields` lists the fields of
 import copy
 import dataclasses
 import inspect
-from collections import Counter, abc, defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 from enum import Enum
@@ -22,14 +22,6 @@ from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.hints import bind, underlying
 from pyraft_fast.machines._values.stored import Stored, split, split_metadata
 
-# For each annotation of a collection, the class as which its values come back.
-COLLECTIONS: Final = {
-    list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
-    abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
-    deque: deque,
-}  # fmt: skip
-# The annotations that are stored as dicts. `OrderedDict` has two formats, and its own codec.
-MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 # The built-in factories, which give the same value each time.
 CONSTANT_FACTORIES: Final = (
     list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,

@@ -37,7 +37,7 @@ from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import records_in
 from pyraft_fast.machines._versions.compatibility import timer_losses
-from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.plan import ReleasePlan
 from pyraft_fast.machines._versions.transition import Transition
 
 
@@ -167,7 +167,7 @@ def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
             yield from _members_in(child)
 
 
-def checked_converter(plan: Plan, field: str) -> FieldMigration:
+def checked_converter(plan: ReleasePlan, field: str) -> FieldMigration:
     """The converter of a field, with checks for the mistakes that would lose data in silence."""
     release = plan.transition.release
     converter = release.written_shape.converters[field]
@@ -202,7 +202,7 @@ def _shared_classes(transition: Transition, field: str) -> set[type]:
 
 
 def _noting_changes(
-    converter: FieldMigration, plan: Plan, field: str, classes: Set[type]
+    converter: FieldMigration, plan: ReleasePlan, field: str, classes: Set[type]
 ) -> Callable[[Any], Any]:
     """Wrap a converter so that the plan learns which of these inner `classes` it changes.
 
@@ -235,7 +235,7 @@ def _record_values(form: ValueType, value: Any) -> Iterator[tuple[type, str, byt
 
 
 def _checking_timers(
-    converter: FieldMigration, table: TimerTable, plan: Plan
+    converter: FieldMigration, table: TimerTable, plan: ReleasePlan
 ) -> Callable[[Any], Any]:
     """Wrap a converter of timers so that it must return calls which their writes accept.
 

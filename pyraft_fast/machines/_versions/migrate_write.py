@@ -30,7 +30,7 @@ from pyraft_fast.machines._state.migrate_signals import MetUnknownFields, Misrea
 from pyraft_fast.machines._versions.conversion import Convert, TableConverter
 from pyraft_fast.machines._versions.converters import like_a_command
 from pyraft_fast.machines._versions.index_verdicts import check_migrated
-from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.plan import ReleasePlan
 from pyraft_fast.machines._versions.stores import swap
 from pyraft_fast.machines._versions.transition import Transition
 
@@ -50,7 +50,7 @@ class MigrateWrite:
 
     def __init__(
         self,
-        plan: Plan,
+        plan: ReleasePlan,
         converters: dict[str, FieldConverter],
         conversions: dict[str, TableConverter],
     ) -> None:

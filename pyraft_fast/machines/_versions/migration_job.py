@@ -33,7 +33,7 @@ from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.problems import Problem
 from pyraft_fast.machines._versions.recording import record
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
+from pyraft_fast.machines._versions.rendezvous import MigrationPhase, Rendezvous
 from pyraft_fast.machines._versions.stores import size_of
 
 PAGE_CPU_SECONDS: Final = 0.005  # after which we convert no more items for one step
@@ -65,7 +65,7 @@ class MigrationJob:
         # large state.
         is_small = migration.is_small
         fits_in_switch = yield from self._rehearse(release, is_small)
-        yield from self._rendezvous.reach(Phase.REHEARSED)
+        yield from self._rendezvous.reach(MigrationPhase.REHEARSED)
         # A machine whose `migrate` needs our new version cannot rehearse by itself. It must not
         # fail after we have switched, so a child process tries the whole release first.
         if self._rendezvous.has_dependents():
@@ -117,13 +117,13 @@ class MigrationJob:
                     stack.callback(converter.close)
             convert = no_job if is_small else partial(self._convert_ahead, migration)
             yield from convert()
-            yield from self._rendezvous.reach(Phase.CONVERTED, convert)
+            yield from self._rendezvous.reach(MigrationPhase.CONVERTED, convert)
 
             # Writes since the rehearsal may make our switch fail. We try it once more, to find that
             # out before the other machines switch. If that is declined, we go on regardless.
             if self._rendezvous.partners():
                 self._supervised(partial(migration.try_switch, is_small))
-            yield from self._rendezvous.reach(Phase.PREPARED, convert)
+            yield from self._rendezvous.reach(MigrationPhase.PREPARED, convert)
 
             yield from self._switch(
                 migration, COMPUTED_STEP, *migration.switch_step(entry, is_small)
@@ -191,7 +191,7 @@ class MigrationJob:
                 yield from self._context.submit("load", store_name, items)
 
         # Phases are ordered, so this also releases the partners that wait for CONVERTED.
-        yield from self._rendezvous.reach(Phase.PREPARED, leases.extend_if_due)
+        yield from self._rendezvous.reach(MigrationPhase.PREPARED, leases.extend_if_due)
         command_changes: dict[str, Any] = {}  # part of the format, but used only in old logs
         yield from self._switch(migration, MIGRATE, "replace", entry.encode(), command_changes)
 

@@ -31,7 +31,7 @@ from pyraft_fast.machines._versions.verdicts import Conflict, Fate, Verdict, ref
 REASONS_SHOWN: Final = 3
 
 
-class Plan:
+class ReleasePlan:
     """The verdicts on one class of a machine, as of the last comparison."""
 
     def __init__(self, lineage: Lineage, release: Release) -> None:
@@ -105,10 +105,10 @@ class Plan:
         self._passed_on.add(command)
 
 
-def _next_plan(lineage: Lineage) -> Plan | None:
+def _next_plan(lineage: Lineage) -> ReleasePlan | None:
     """The plan of the class that is in charge or about to take over, if the program has one."""
     release = _next_release(lineage)
-    return None if release is None else Plan(lineage, release)
+    return None if release is None else ReleasePlan(lineage, release)
 
 
 def _next_release(lineage: Lineage) -> Release | None:
@@ -129,7 +129,7 @@ def conflict_of(lineage: Lineage, release: Release) -> Conflict:
     A developer may change `price: int` to `price: str`, and forget to raise the version. That node
     then refuses the machine's commands, while nodes with the old class go on serving.
     """
-    plan = Plan(lineage, release)
+    plan = ReleasePlan(lineage, release)
     refusals = [verdict for verdict in plan.verdicts if verdict.refusals]
     if losses := [loss for verdict in refusals for loss in verdict.losses]:
         return Conflict.public(_other_fields_text(lineage, release, losses[:REASONS_SHOWN]))

@@ -2,7 +2,7 @@
 
 Suppose a release takes both Shop and Bank to version 2, and Shop 2 calls Bank 2. If Shop switched
 and Bank's migration then failed, Shop could neither work nor go back. So each migration announces
-its `Phase`, and waits until the others have come as far. Phases exist only in the leader's memory.
+its `MigrationPhase`, and waits until the others have come as far. Phases exist only in the leader's memory.
 
 If Shop's `migrate` itself calls Bank 2, it fails for as long as Bank has version 1. That failure is
 recorded as NEEDS_OTHER, and makes Shop a *dependent*: Bank no longer waits for it, and goes first.
@@ -17,7 +17,7 @@ from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.problems import Problem
 
 
-class Phase(IntEnum):
+class MigrationPhase(IntEnum):
     """How far a machine's current attempt to migrate has come."""
 
     UNREHEARSED = 0
@@ -33,13 +33,15 @@ class Rendezvous:
         self._context = context
         self._everyone = everyone
         self.lineage = context.lineage
-        self.phase = Phase.UNREHEARSED
+        self.phase = MigrationPhase.UNREHEARSED
 
     def withdraw(self) -> None:
         """End an attempt, on whose progress the other machines must then not count."""
-        self.phase = Phase.UNREHEARSED
+        self.phase = MigrationPhase.UNREHEARSED
 
-    def reach(self, phase: Phase, meanwhile: Callable[[], Iterable[float]] = no_job) -> Job:
+    def reach(
+        self, phase: MigrationPhase, meanwhile: Callable[[], Iterable[float]] = no_job
+    ) -> Job:
         """Announce a phase, and wait until all partners have reached it.
 
         The job `meanwhile` runs before each pause. If a partner has failed, we record that, let our
@@ -57,7 +59,9 @@ class Rendezvous:
         """Return the problem to record if a partner has failed, or ""."""
         for partner in self.partners():
             # Once it has passed a new rehearsal, its recorded failure is out of date.
-            if partner.phase is Phase.UNREHEARSED and partner.lineage.entry.has(Problem.FAILED):
+            if partner.phase is MigrationPhase.UNREHEARSED and partner.lineage.entry.has(
+                Problem.FAILED
+            ):
                 return f"it waits for the migration of {partner.lineage.name}, which has failed"
         return ""
 

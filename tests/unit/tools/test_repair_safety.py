@@ -22,7 +22,7 @@ from pyraft_fast._store.words import text
 from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._classes.repairs import Action
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._repair_preview import Plan
+from pyraft_fast.machines._repair_preview import RepairPlan
 from pyraft_fast.ready import Config, Limits, Locks, Queue, Schedule, TypedQueue
 from pyraft_fast.testing import Cluster
 from pyraft_fast.testing._consensus import InMemoryConsensus
@@ -196,7 +196,7 @@ def test_only_a_repair_that_release_0_12_would_read_otherwise_needs_level_13(lev
     bench = holding(dict[str, kind], {"a": kind(Plain("Rome"))}, level=level)
 
     def problem(given: bytes) -> str:
-        plan = text(msgspec.msgpack.encode(Plan(Action.SET, [(b"a", given)])))
+        plan = text(msgspec.msgpack.encode(RepairPlan(Action.SET, [(b"a", given)])))
         reply = bench.node.machines.report_state(["raft.state", "m", "t", "REPAIR", plan])
         return str(json.loads(reply)["items"][0].get("problem", ""))
 

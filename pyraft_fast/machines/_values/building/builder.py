@@ -1,7 +1,7 @@
 """The state that all steps of building one graph share, and their fallback to pydantic.
 
 A codec depends on more than its annotation. A quoted name is looked up in the module of the class
-around it, for example. `Context` holds such surroundings, and `within` changes them for one
+around it, for example. `AnnotationContext` holds them, and `within` changes them for one
 descent.
 """
 
@@ -30,7 +30,7 @@ class OpenAnnotation(NamedTuple):
     links: list[Backlink]
 
 
-class Context(NamedTuple):
+class AnnotationContext(NamedTuple):
     """The surroundings of the current annotation. Both stacks begin with their outermost entry."""
 
     scope: Scope  # where quoted names are looked up
@@ -54,7 +54,7 @@ class Builder:
 
     def __init__(self, scope: Scope, *, has_checks: bool, is_argument: bool) -> None:
         self.is_argument = is_argument
-        self.context = Context(scope, has_checks)
+        self.context = AnnotationContext(scope, has_checks)
         self.record_codecs: dict[tuple[Any, bool], Codec] = {}  # by annotation and `has_checks`
         self.records_with_self: set[Codec] = set()
 

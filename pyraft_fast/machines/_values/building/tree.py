@@ -25,7 +25,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.hints import Resolved, is_same_type
+from pyraft_fast.machines._values.hints import COLLECTIONS, MAPPINGS, Resolved, is_same_type
 from pyraft_fast.machines._values.members import Members
 from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
 from pyraft_fast.machines._values.rare_codecs import (
@@ -37,7 +37,6 @@ from pyraft_fast.machines._values.rare_codecs import (
     FrozenMap,
     UntypedSet,
 )
-from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.two_formats import ITERABLES
 

@@ -23,7 +23,10 @@ class Item:
 
 @pytest.fixture
 def plans() -> Iterator[MagicMock]:
-    with patch.object(plan, "Plan", wraps=plan.Plan) as made, patch.object(Negotiator, "follow_up"):
+    with (
+        patch.object(plan, "ReleasePlan", wraps=plan.ReleasePlan) as made,
+        patch.object(Negotiator, "follow_up"),
+    ):
         yield made
 
 
