@@ -90,8 +90,8 @@ ATTRIBUTES: Final = {
         "has_custom_output has_more_than_fields is_array is_recursive post_init tag "
         "unstorable_reason"
     ),
-    "machines._values.opaque.Opaque": "is_compared",
-    "machines._values.rare_codecs.Backlink": "target",
+    "machines._values.special_codecs.opaque.Opaque": "is_compared",
+    "machines._values.special_codecs.rare_codecs.Backlink": "target",
     # A machine's class and its entry in the catalog decide these; see `view_setup`.
     "machines._state.encoded_store.EncodedStore": "conversion first_defaults may_drop",
     "machines._state.fields.StoredFields": "attributes defaults whole_tables",

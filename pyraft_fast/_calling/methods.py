@@ -31,7 +31,7 @@ from pyraft_fast.machines._classes.machine import Machine, check_class
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
-from pyraft_fast.machines._versions.class_chain import classes_of
+from pyraft_fast.machines._versions.releases.class_chain import classes_of
 from pyraft_fast.protocol._tracing import TRACE_MODULE, current_trace
 
 # Sends the words of a command. It may change them in place, to add the machine's version to the

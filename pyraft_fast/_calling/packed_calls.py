@@ -21,7 +21,7 @@ from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.conversions.words import PREPARED
-from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.data.plain import to_json
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_words

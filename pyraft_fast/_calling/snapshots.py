@@ -36,9 +36,9 @@ from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._values.conversions.state import noting
-from pyraft_fast.machines._versions.catalog import stores_of
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.steps import Step
+from pyraft_fast.machines._versions.catalog.catalog import stores_of
+from pyraft_fast.machines._versions.serving.lineage import Lineage
+from pyraft_fast.machines._versions.serving.steps import Step
 
 logger = get_logger(__name__)
 

@@ -37,9 +37,9 @@ from pyraft_fast._tools.data.stored_machines import (
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, printable
 from pyraft_fast.machines._classes.repairs import ITEMS_MAX, REPAIR, Action, Copy
 from pyraft_fast.machines._repair_preview import RepairPlan
-from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.schema import TABLE
+from pyraft_fast.machines._values.data.plain import decode, encode
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.schemas.schema import TABLE
 
 PAGE_BYTES: Final = 1 << 20  # a request for missing items ends early after this much
 LINES_SHOWN: Final = 40  # of missing items

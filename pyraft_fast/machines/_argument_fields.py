@@ -17,15 +17,15 @@ from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.losses import undeclared
-from pyraft_fast.machines._values.unknown_fields import (
+from pyraft_fast.machines._values.class_changes.unknown_fields import (
     FieldName,
     lacking_fields,
     with_declared_only,
 )
+from pyraft_fast.machines._values.class_changes.walk import records_in
+from pyraft_fast.machines._values.losses import undeclared
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import records_in
-from pyraft_fast.machines._versions.outlines import Outlines
+from pyraft_fast.machines._versions.serving.outlines import Outlines
 
 
 class ArgumentFields:

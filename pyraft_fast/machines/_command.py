@@ -34,8 +34,8 @@ from pyraft_fast.machines._execution.version_switch import VersionSwitch
 from pyraft_fast.machines._preparation import Preparation, refuse_newer_parameters
 from pyraft_fast.machines._runners import make_runner
 from pyraft_fast.machines._values.arguments import OtherClasses
-from pyraft_fast.machines._versions.call_types import write_checksum
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.serving.call_types import write_checksum
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 # An entry of the handler table is [handler, flags, fewest arguments, most arguments]. Among the
 # flags, "r" marks a read, "w" a write, and "e" a command that gets an entry in the log.

@@ -45,11 +45,11 @@ from pyraft_fast.machines._repair_preview import preview_repair
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state_report import report_state
-from pyraft_fast.machines._versions.admission import admit_other, other_mismatch
-from pyraft_fast.machines._versions.catalog import entry_of
-from pyraft_fast.machines._versions.class_chain import classes_of
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.catalog.catalog import entry_of
 from pyraft_fast.machines._versions.registry import Registry
+from pyraft_fast.machines._versions.releases.class_chain import classes_of
+from pyraft_fast.machines._versions.serving.admission import admit_other, other_mismatch
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 
 class MachineHost(Protocol):

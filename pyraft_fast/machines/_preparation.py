@@ -19,8 +19,8 @@ from pyraft_fast._store.words import Words
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._values.arguments import CallIntake, OtherClasses
-from pyraft_fast.machines._versions.admission import check_pin
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.serving.admission import check_pin
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 
 class Preparation:

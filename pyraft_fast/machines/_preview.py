@@ -30,10 +30,10 @@ from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._classes.typed_keys import typed_key
 from pyraft_fast.machines._values.codecs import RecordCodec
-from pyraft_fast.machines._values.models import aliases_of
+from pyraft_fast.machines._values.pydantic_classes.models import aliases_of
 from pyraft_fast.machines._values.traits.contents import holds_secret
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.releases.release import Release
 
 PAGE_ITEMS: Final = 10
 CELL_LENGTH_MAX: Final = 200

@@ -12,7 +12,7 @@ from pyraft_fast._store.words import Words
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._execution.runner import CommandRunner
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 from pyraft_fast.machines._waiting import waiting
 
 

@@ -18,15 +18,15 @@ from pyraft_fast.machines._classes.repairs import ITEMS_MAX, MISFITS, Action, Re
 from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._repair_times import check_zones, times_in
 from pyraft_fast.machines._state_report import masked_timer, shown_json
-from pyraft_fast.machines._values.plain import as_output, encode, replace_scalars
+from pyraft_fast.machines._values.data.plain import as_output, encode, replace_scalars
 from pyraft_fast.machines._values.purpose import INSPECT
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.compatibility import field_losses
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.renewal import items_in
-from pyraft_fast.machines._versions.schema import TABLE, Type
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.comparing.compatibility import field_losses
+from pyraft_fast.machines._versions.jobs.renewal import items_in
+from pyraft_fast.machines._versions.releases.release import Release
+from pyraft_fast.machines._versions.schemas.schema import TABLE, Type
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 ITEMS_COMPARED: Final = 1000  # to learn which kind of times a dict holds
 BINARY: Final = (bytes, bytearray, memoryview)

@@ -12,10 +12,10 @@ from enum import IntEnum
 from typing import Any
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._values.times import has_named_zone
+from pyraft_fast.machines._values.class_changes.walk import values_in
+from pyraft_fast.machines._values.data.plain import decode
+from pyraft_fast.machines._values.data.times import has_named_zone
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import values_in
 from pyraft_fast.protocol._zoned_times import zoned_text
 
 type Times = dict[str, list[datetime | time]]  # by path

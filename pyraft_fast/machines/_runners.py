@@ -17,9 +17,9 @@ from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.runner import CommandRunner
 from pyraft_fast.machines._values.arguments import OtherClasses
-from pyraft_fast.machines._versions.admission import admit
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.releases.release import Release
+from pyraft_fast.machines._versions.serving.admission import admit
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 from pyraft_fast.machines._waiting import waiting
 
 

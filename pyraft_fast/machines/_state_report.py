@@ -27,8 +27,8 @@ from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._classes.typed_keys import typed_key
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.recording import is_recorded
+from pyraft_fast.machines._versions.jobs.recording import is_recorded
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 OVERVIEW_ITEMS: Final = 10  # of each dict, when all fields are shown
 PAGE_ITEMS: Final = 100

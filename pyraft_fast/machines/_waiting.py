@@ -16,7 +16,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRunner
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 
 def waiting(

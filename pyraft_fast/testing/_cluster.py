@@ -55,7 +55,7 @@ from pyraft_fast.errors import (
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._versions.class_chain import classes_of
+from pyraft_fast.machines._versions.releases.class_chain import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._callbacks import CallbackQueue, ReplacedCallbacks
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group

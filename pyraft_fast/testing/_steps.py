@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values import models
-from pyraft_fast.machines._values.records import list_fields
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.records.record_fields import list_fields
 from pyraft_fast.testing._cluster import Cluster
 
 

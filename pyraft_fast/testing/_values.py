@@ -25,10 +25,10 @@ from uuid import UUID
 import msgspec
 from hypothesis import strategies as st
 
-from pyraft_fast.machines._values import models
-from pyraft_fast.machines._values.constraints import annotate, bounds_of, check_of
-from pyraft_fast.machines._values.hints import underlying
-from pyraft_fast.machines._values.records import hints_of, list_fields
+from pyraft_fast.machines._values.annotations.constraints import annotate, bounds_of, check_of
+from pyraft_fast.machines._values.annotations.hints import underlying
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.records.record_fields import hints_of, list_fields
 from pyraft_fast.testing._steps import keywords_of
 
 type Strategy = st.SearchStrategy[Any]

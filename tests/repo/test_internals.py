@@ -88,7 +88,7 @@ INTERNALS = {
             "_records.pyx": "a read hands unshared objects to its caller without encoding them",
             "_snapshot.pyx": "the search for aliases remembers only containers that may be shared",
             "_watch.pyx": "a query compares only the values that its command still holds",
-            "machines/_values/by_identity.py": "the facts about a dead record are dropped",
+            "machines/_values/records/by_identity.py": "the facts about a dead record are dropped",
         },
     ),
     "the address of an object's dict": Internal(
@@ -99,7 +99,11 @@ INTERNALS = {
     "private names of pydantic": Internal(
         r"__pydantic_|__private_attributes__|\bpydantic(_core)?\._",
         r"def check_pydantic\(",  # it runs with the first model, since we do not import pydantic
-        {"machines/_values/pydantic_internals.py": "stored models load without their validators"},
+        {
+            "machines/_values/pydantic_classes/pydantic_internals.py": (
+                "stored models load without their validators"
+            )
+        },
     ),
     # The import itself fails if one of these names is missing.
     "private names of asyncio": Internal(
@@ -135,7 +139,9 @@ INTERNALS = {
             "_server/time_limits/watchdog.py": "it names a slow line, and spares a debugger",
             "future.py": "a future shows where it waits, as a coroutine does",
             "machines/_classes/converts.py": "it notices two converters with the same name",
-            "machines/_values/hooks.py": "a stored `Struct` loads although its hook refuses it",
+            "machines/_values/records/hooks.py": (
+                "a stored `Struct` loads although its hook refuses it"
+            ),
         },
     ),
 }

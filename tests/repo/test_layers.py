@@ -108,6 +108,11 @@ LAYERS |= {name: below | {"_store"} for name, below in LAYERS.items() if "_comma
 # `machine_writes` have places of their own, because the proposer and the applier are built on them.
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
+    "machines._values": (
+        "stored table dict_views messages purpose pydantic_classes data annotations records losses "
+        "codecs special_codecs traits building conversions value_type class_changes"
+    ),
+    "machines._versions": "schemas catalog releases comparing serving planning migrating jobs",
     "_server": (
         "store_names "
         "host callbacks serving_loop deferred_call bounds consensus state link upgrades groups "

@@ -101,7 +101,11 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "unknown-field-dropped",
         "older code stores an item without the fields that it does not know",
-        ("machines._values.unknown_fields:UnknownFields.lowered", "if codec.", "if 1 or codec."),
+        (
+            "machines._values.class_changes.unknown_fields:UnknownFields.lowered",
+            "if codec.",
+            "if 1 or codec.",
+        ),
     ),
     bug(
         "parts-without-check",

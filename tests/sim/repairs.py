@@ -18,7 +18,7 @@ from pyraft_fast import Index, Machine, read, write
 from pyraft_fast._store.words import text
 from pyraft_fast.machines._classes.repairs import REPAIR, Action, Copy
 from pyraft_fast.machines._repair_preview import RepairPlan
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful, is_surprised
 

@@ -13,8 +13,9 @@ from pyraft_fast._native._index import Total
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._indexes.layers import TOP, all_between
-from pyraft_fast.machines._versions import driver, migration, migration_job
-from pyraft_fast.machines._versions.job_context import JobContext
+from pyraft_fast.machines._versions.jobs import driver, migration_job
+from pyraft_fast.machines._versions.jobs.job_context import JobContext
+from pyraft_fast.machines._versions.migrating import migration
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful
 from tests.unit.machines.seats import EURO, First, OldSeat, Seat, Second, Third

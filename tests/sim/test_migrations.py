@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._versions.job_context import JobContext
+from pyraft_fast.machines._versions.jobs.job_context import JobContext
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated

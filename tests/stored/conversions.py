@@ -30,7 +30,7 @@ try:
     from pyraft_fast.machines._forms import Form
 except ImportError:
     from pyraft_fast.machines._values.value_type import ValueType as Form
-from pyraft_fast.machines._versions.schema import describe
+from pyraft_fast.machines._versions.schemas.schema import describe
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
 Rank = enum.IntEnum("Rank", {"LOW": -1, "HIGH": 1})
 

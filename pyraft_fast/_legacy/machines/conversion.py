@@ -17,8 +17,8 @@ from pyraft_fast._store.store import Store
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._state.interfaces import ItemConversion
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._versions.conversion import END
-from pyraft_fast.machines._versions.converters import converted
+from pyraft_fast.machines._versions.migrating.converters import converted
+from pyraft_fast.machines._versions.serving.conversion import END
 
 PAGE_NAMES: Final = 128
 READ_NAMES: Final = 1 << 14  # hashed in one step

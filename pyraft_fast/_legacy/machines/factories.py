@@ -10,12 +10,13 @@ from typing import Any, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import models, record_classes, records
-from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.class_changes.walk import records_in
+from pyraft_fast.machines._values.data.plain import decode
 from pyraft_fast.machines._values.purpose import CALL
-from pyraft_fast.machines._values.records import CONSTANT_FACTORIES, RecordField
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.records import class_behaviour, record_fields
+from pyraft_fast.machines._values.records.record_fields import CONSTANT_FACTORIES, RecordField
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import records_in
 
 
 def varies(factory: Any) -> bool:
@@ -24,8 +25,8 @@ def varies(factory: Any) -> bool:
     if factory is None or factory in CONSTANT_FACTORIES:
         return False
     if models.is_record(factory):
-        has_hook = bool(record_classes.post_init_of(factory))
-        return has_hook or any(map(_is_varying, records.list_fields(factory)))
+        has_hook = bool(class_behaviour.post_init_of(factory))
+        return has_hook or any(map(_is_varying, record_fields.list_fields(factory)))
     code = getattr(factory, "__code__", None)
     if code is None or code.co_freevars or code.co_argcount:
         return True

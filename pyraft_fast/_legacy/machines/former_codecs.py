@@ -21,14 +21,15 @@ from pyraft_fast._legacy.machines.level9_codecs import (
 from pyraft_fast._legacy.machines.level11_codecs import defaults_for
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
-from pyraft_fast.machines._values import models, record_classes
+from pyraft_fast.machines._values.annotations.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, Scalar
-from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
-from pyraft_fast.machines._values.hooks import rebuilder
-from pyraft_fast.machines._values.opaque import Opaque
+from pyraft_fast.machines._values.data.times import real_class
 from pyraft_fast.machines._values.purpose import Purpose
-from pyraft_fast.machines._values.rare_codecs import Deque
-from pyraft_fast.machines._values.times import real_class
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.records import class_behaviour
+from pyraft_fast.machines._values.records.hooks import rebuilder
+from pyraft_fast.machines._values.special_codecs.opaque import Opaque
+from pyraft_fast.machines._values.special_codecs.rare_codecs import Deque
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -77,9 +78,9 @@ class FormerBuilder(Level9Builder):
 
     def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         is_special = models.is_model(cls) or issubclass(cls, (msgspec.Struct, Enum, dict, tuple))
-        if is_special or not record_classes.has_hook(cls):
+        if is_special or not class_behaviour.has_hook(cls):
             return rebuilder(cls)
-        return partial(rebuild_derived, cls, record_classes.post_init_of(cls))
+        return partial(rebuild_derived, cls, class_behaviour.post_init_of(cls))
 
     def stored_tags(self, names: list[str]) -> list[str]:
         return names

@@ -10,9 +10,9 @@ from functools import lru_cache
 from typing import Any, Final
 
 from pyraft_fast._native._records import new_object
-from pyraft_fast.machines._values.model_codecs import Model
-from pyraft_fast.machines._values.pydantic_internals import PRIVATE
-from pyraft_fast.machines._values.validation import IMMUTABLE
+from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import PRIVATE
+from pyraft_fast.machines._values.pydantic_classes.validation import IMMUTABLE
+from pyraft_fast.machines._values.special_codecs.model_codecs import Model
 
 # As in `deepcopy`: the copies by the ids of their originals, and the originals under its own id.
 type Memo = dict[int, Any]

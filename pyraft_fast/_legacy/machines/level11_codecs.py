@@ -4,7 +4,7 @@ Below level 12 its nodes may read what we store, and a write that a handler call
 there. So we repeat these mistakes:
 
 - A frozendict counts as a scalar, which msgspec writes and reads.
-- Some type variables count as `Any`; see `_values.hints`.
+- Some type variables count as `Any`; see `_values.annotations.hints`.
 - A TypedDict has no extra items.
 - A Redis client's word is base64 for any bytes that are not spelled `bytes`.
 - A dict behind an alias is stored as one value.
@@ -22,7 +22,7 @@ from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values.arguments import WordReader, intake_of
 from pyraft_fast.machines._values.building.tree import UnfilledBuilder
 from pyraft_fast.machines._values.codecs import Codec, Scalar
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.purpose import STORE
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.machines._values.value_type import ValueType

@@ -20,9 +20,9 @@ from pyraft_fast.machines._classes.method import Parameter
 from pyraft_fast.machines._values.arguments import WordReader, intake_of
 from pyraft_fast.machines._values.building.tree import TreeBuilder
 from pyraft_fast.machines._values.codecs import RecordCodec
-from pyraft_fast.machines._values.differences import Comparison
+from pyraft_fast.machines._values.losses.differences import Comparison
 from pyraft_fast.machines._values.purpose import Purpose
-from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.special_codecs.tagged import Tagged
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.machines._values.value_type import ValueType
 

@@ -39,11 +39,11 @@ from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import OtherClasses, WordReader
 from pyraft_fast.machines._values.fingerprinted import decoder_of
-from pyraft_fast.machines._values.model_codecs import Model
+from pyraft_fast.machines._values.special_codecs.model_codecs import Model
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._versions.admission import admit_other, admit_pin
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.releases.release import Release
+from pyraft_fast.machines._versions.serving.admission import admit_other, admit_pin
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 VALUE_TYPES: Final = {2: Level2ValueType, 3: Level3ValueType, 4: Level4ValueType}
 

@@ -3,11 +3,11 @@
 from pyraft_fast._legacy import rules
 from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast.machines._classes.state_fields import VERSION
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.compatibility import field_losses
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.losses import Loss
-from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.comparing.compatibility import field_losses
+from pyraft_fast.machines._versions.releases.release import Release
+from pyraft_fast.machines._versions.schemas.losses import Loss
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 
 class EarlierLineage(Lineage):

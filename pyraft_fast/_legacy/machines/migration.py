@@ -6,11 +6,11 @@ from pyraft_fast._legacy.machines.conversion import begin_conversion
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
-from pyraft_fast.machines._versions import call_verdicts, field_verdicts
-from pyraft_fast.machines._versions.converters import converted, like_a_command
-from pyraft_fast.machines._versions.migrate_write import reporting_errors, swap_renamed
-from pyraft_fast.machines._versions.transition import Transition
-from pyraft_fast.machines._versions.verdicts import refusals_in
+from pyraft_fast.machines._versions.comparing.verdicts import refusals_in
+from pyraft_fast.machines._versions.migrating.converters import converted, like_a_command
+from pyraft_fast.machines._versions.migrating.migrate_write import reporting_errors, swap_renamed
+from pyraft_fast.machines._versions.planning import call_verdicts, field_verdicts
+from pyraft_fast.machines._versions.planning.transition import Transition
 
 
 def replay_switch(transition: Transition, items_max: int) -> None:

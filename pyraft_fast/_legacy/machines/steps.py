@@ -10,13 +10,13 @@ from pyraft_fast._store.kinds import SPARE
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
-from pyraft_fast.machines._versions.conversion import END
-from pyraft_fast.machines._versions.lineage import Job, Lineage
-from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
-from pyraft_fast.machines._versions.stores import swap
-from pyraft_fast.machines._versions.transition import Transition
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry, decode
+from pyraft_fast.machines._versions.planning.transition import Transition
+from pyraft_fast.machines._versions.releases.release import Release
+from pyraft_fast.machines._versions.serving.conversion import END
+from pyraft_fast.machines._versions.serving.lineage import Job, Lineage
+from pyraft_fast.machines._versions.serving.steps import MigrationSteps, step_words
+from pyraft_fast.machines._versions.serving.stores import swap
 
 CURSOR_ITEMS: Final = 256  # per entry
 POLL_SECONDS: Final = 0.005

@@ -11,9 +11,9 @@ from msgspec import inspect as kinds
 
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast._legacy.machines.level9_codecs import Level9ValueType
-from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
 from pyraft_fast.machines._values.conversions.state import ITEM_BYTES_MAX, too_large
+from pyraft_fast.machines._values.data import plain
 from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_ENCODE, LEGACY_STORE, Purpose, Route
 from pyraft_fast.machines._values.value_type import ValueType

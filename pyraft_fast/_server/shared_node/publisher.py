@@ -33,7 +33,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._feed.topics import BufferedChange
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.store_view import StoreView
-from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.catalog import catalog
 
 FRAME_ITEMS_MAX: Final = 1000
 FRAME_BYTES: Final = 1 * MIB  # a frame ends with the item that exceeds this

@@ -7,7 +7,7 @@ this module which one.
 
 To find out, members whose classes differ send each other an *outline*, which lists their fields and
 writes. They do so every second, and at once after a change. `PeerReleases` compares the outlines
-(`machines._versions.outlines`). A cluster with one release sends none.
+(`machines._versions.serving.outlines`). A cluster with one release sends none.
 """
 
 from collections.abc import Callable, Sequence

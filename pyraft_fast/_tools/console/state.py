@@ -17,8 +17,8 @@ from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, DEFAULT_HELP,
 from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
 from pyraft_fast.client._backups import download
 from pyraft_fast.errors import RaftException
-from pyraft_fast.machines._values import plain
-from pyraft_fast.machines._versions.catalog import entry_of
+from pyraft_fast.machines._values.data import plain
+from pyraft_fast.machines._versions.catalog.catalog import entry_of
 
 NAMED_ZONE: Final = re.compile(rb"\d\[\S+ [01]\]")  # ends a stored datetime, as in [Asia/Tokyo 0]
 to_json: Final = json.JSONEncoder(ensure_ascii=False).encode  # quicker than `json.dumps`

@@ -30,12 +30,12 @@ from pyraft_fast.machines._classes.repairs import (
     Action,
     Copy,
 )
-from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import GIVEN
 from pyraft_fast.machines._values.conversions.words import PREPARED, VERBATIM
-from pyraft_fast.machines._versions import catalog
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.history import Display, Mark
+from pyraft_fast.machines._values.data import plain
+from pyraft_fast.machines._versions.catalog import catalog
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.catalog.history import Display, Mark
 
 
 class Json(str):

@@ -27,8 +27,8 @@ from pyraft_fast._tools.data.timeline import TIME_HELP, open_history, read_time
 from pyraft_fast.client import Client
 from pyraft_fast.client._backups import fetch
 from pyraft_fast.errors import ConfigError, StorageError
-from pyraft_fast.machines._versions.catalog import entry_of
-from pyraft_fast.machines._versions.history import Display
+from pyraft_fast.machines._versions.catalog.catalog import entry_of
+from pyraft_fast.machines._versions.catalog.history import Display
 
 SOURCE_HELP: Final = "a backup, a node's folder, an archive, or the address of a cluster"
 ADDRESS: Final = re.compile(r".*(://.*|:\d+)|[\d, ]+")

@@ -6,7 +6,7 @@ cluster, and we run its real migrations on that copy.
 
 For handlers, we compare the versions that the cluster has *agreed* on in its log with those that
 the new program *offers*. For machines, we show the plan of each class that takes over the data
-(`machines._versions.plan`), and then read every value with the newest one.
+(`machines._versions.planning.plan`), and then read every value with the newest one.
 """
 
 from collections import Counter
@@ -25,10 +25,10 @@ from pyraft_fast._tools.replay.progress import Progress, counted, ignored
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._refusal import refusal_of_machines
 from pyraft_fast.machines._values.conversions.state import noting
-from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.migration import Migration
-from pyraft_fast.machines._versions.plan import ReleasePlan
+from pyraft_fast.machines._versions.migrating.migration import Migration
+from pyraft_fast.machines._versions.planning.plan import ReleasePlan
 from pyraft_fast.machines._versions.registry import Registry
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 DEFINITIONS_SHOWN: Final = 10
 

@@ -13,14 +13,14 @@ from pyraft_fast._base.serialization import unpackb
 from pyraft_fast._output.progress import size_of as size_text
 from pyraft_fast._tools.replay.progress import Progress
 from pyraft_fast._tools.replay.survey import Tally, survey
-from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._versions.catalog import stores_of
-from pyraft_fast.machines._versions.field_verdicts import old_values
-from pyraft_fast.machines._versions.plan import ReleasePlan
-from pyraft_fast.machines._versions.schema import TABLE, field_of_path, record_fields
-from pyraft_fast.machines._versions.stored_paths import FieldData
-from pyraft_fast.machines._versions.stores import size_of
-from pyraft_fast.machines._versions.verdicts import Fate, Verdict, accepting
+from pyraft_fast.machines._values.data.plain import decode
+from pyraft_fast.machines._versions.catalog.catalog import stores_of
+from pyraft_fast.machines._versions.comparing.verdicts import Fate, Verdict, accepting
+from pyraft_fast.machines._versions.planning.field_verdicts import old_values
+from pyraft_fast.machines._versions.planning.plan import ReleasePlan
+from pyraft_fast.machines._versions.schemas.schema import TABLE, field_of_path, record_fields
+from pyraft_fast.machines._versions.schemas.stored_paths import FieldData
+from pyraft_fast.machines._versions.serving.stores import size_of
 
 ITEM_BYTES: Final = 130  # that an item takes in a spare store, beside its key and its value
 REWRITTEN: Final = Fate.CONVERTED, Fate.MIGRATED

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
 from pyraft_fast._tools.replay.progress import Progress, counted
-from pyraft_fast.machines._versions.stored_paths import FieldData
+from pyraft_fast.machines._versions.schemas.stored_paths import FieldData
 
 EXAMPLE_CHARS_MAX: Final = 60
 

@@ -22,12 +22,12 @@ import msgspec
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast._tools.data.stored_machines import in_order
 from pyraft_fast.machines._values.codecs import GIVEN, TAG
-from pyraft_fast.machines._values.plain import decode, to_json
-from pyraft_fast.machines._values.rare_codecs import MAXLEN
-from pyraft_fast.machines._values.two_formats import is_marked
-from pyraft_fast.machines._versions.alignment import CUSTOM, OPTIONAL, References, Type
-from pyraft_fast.machines._versions.history import Mark
-from pyraft_fast.machines._versions.labels import Labels
+from pyraft_fast.machines._values.data.plain import decode, to_json
+from pyraft_fast.machines._values.special_codecs.rare_codecs import MAXLEN
+from pyraft_fast.machines._values.special_codecs.two_formats import is_marked
+from pyraft_fast.machines._versions.catalog.history import Mark
+from pyraft_fast.machines._versions.schemas.alignment import CUSTOM, OPTIONAL, References, Type
+from pyraft_fast.machines._versions.schemas.labels import Labels
 from pyraft_fast.protocol._zoned_times import read_zoned
 
 # The name of a compound alternative has its kind, and its tag if the union needs one.

@@ -20,10 +20,10 @@ from pyraft_fast._tools.data.stored_machines import StoredMachine
 from pyraft_fast._tools.sql.readers import Facts, Reader, ReaderContext, Record
 from pyraft_fast.errors import RaftException, printable
 from pyraft_fast.machines._values.codecs import TAG, unescape_null
-from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._versions.history import Mark
-from pyraft_fast.machines._versions.lineage import INTERNAL_MACHINES
-from pyraft_fast.machines._versions.schema import TABLE, Type
+from pyraft_fast.machines._values.data.plain import decode
+from pyraft_fast.machines._versions.catalog.history import Mark
+from pyraft_fast.machines._versions.schemas.schema import TABLE, Type
+from pyraft_fast.machines._versions.serving.lineage import INTERNAL_MACHINES
 
 BATCH_ROWS: Final = 2000
 KEYS: Final = ".keys()"

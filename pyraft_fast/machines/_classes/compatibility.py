@@ -111,7 +111,7 @@ def _all_earlier(machine_class: type[Machine]) -> list[type[Machine]]:
     """Return the classes that a machine names as `earlier`, and those that they name in turn."""
     classes = [machine_class]
     for later in classes:  # the list grows during the loop
-        # We skip a class that is no machine. `_versions.release` reports that mistake.
+        # We skip a class that is no machine. `_versions.releases.release` reports that mistake.
         earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
         classes += [cls for cls in earlier if cls not in classes]
     return classes[1:]

@@ -17,7 +17,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.converts import Converter
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.type_hints import hint_with_stored, hints_of
-from pyraft_fast.machines._values.models import is_record
+from pyraft_fast.machines._values.pydantic_classes.models import is_record
 from pyraft_fast.machines._values.value_type import ValueType
 
 

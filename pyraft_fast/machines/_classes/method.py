@@ -17,8 +17,8 @@ from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.machines._classes.machine import with_fresh_defaults
 from pyraft_fast.machines._values.arguments import ArgumentIntake, WordReader
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.messages import WrongArgument
-from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 
 

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Machine
-from pyraft_fast.machines._values.models import is_record
-from pyraft_fast.machines._values.record_classes import is_frozen
+from pyraft_fast.machines._values.pydantic_classes.models import is_record
+from pyraft_fast.machines._values.records.class_behaviour import is_frozen
 
 CONTAINERS: Final = (MutableSequence, MutableMapping, MutableSet)
 

@@ -16,8 +16,8 @@ from pyraft_fast.machines._classes.machine import Machine, with_fresh_defaults
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.savepoints import Savepoint
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._values.class_changes.places import field_paths
 from pyraft_fast.machines._values.messages import UNSENDABLE, WrongArgument, misfit
-from pyraft_fast.machines._values.places import field_paths
 
 LAZY: Final = (Iterator, KeysView, ValuesView)  # answers that would read the state later
 

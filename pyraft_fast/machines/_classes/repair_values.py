@@ -20,7 +20,6 @@ from msgspec import ValidationError
 
 from pyraft_fast._store.agreement import UNFINISHED_UPGRADE
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
     TAG,
@@ -33,12 +32,13 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.codecs.base import prefix_path
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE, NEW_TEXT, STORE
-from pyraft_fast.machines._values.pydantic_internals import is_root
-from pyraft_fast.machines._values.rare_codecs import Backlink, OpenDict
-from pyraft_fast.machines._values.tagged import Tagged
-from pyraft_fast.machines._values.two_formats import TwoFormats, is_marked
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import is_root
+from pyraft_fast.machines._values.special_codecs.rare_codecs import Backlink, OpenDict
+from pyraft_fast.machines._values.special_codecs.tagged import Tagged
+from pyraft_fast.machines._values.special_codecs.two_formats import TwoFormats, is_marked
 
 
 class Part(NamedTuple):

@@ -30,8 +30,8 @@ from pyraft_fast.machines._classes.typed_keys import typed_key
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.conversions.state import noting
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import NEW_TEXT
 
 REPAIR: Final = "repair-items"  # no method can have this name

@@ -31,14 +31,14 @@ from pyraft_fast.machines._state.attributes import ImplicitField
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable, PausedTtlTable
 from pyraft_fast.machines._state.fields import Field
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.annotations.constraints import check_of
+from pyraft_fast.machines._values.annotations.hints import Resolved
 from pyraft_fast.machines._values.building.tree import PlainDataBuilder
+from pyraft_fast.machines._values.class_changes.places import spellings_of
 from pyraft_fast.machines._values.codecs import Choice, ItemsCodec, MapCodec
-from pyraft_fast.machines._values.constraints import check_of
-from pyraft_fast.machines._values.hints import Resolved
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.places import spellings_of
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
-from pyraft_fast.machines._values.rare_codecs import factory_of
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.special_codecs.rare_codecs import factory_of
 from pyraft_fast.machines._values.stored import split
 from pyraft_fast.machines._values.table import Leases, Table
 from pyraft_fast.machines._values.traits.keys import KeyTraits

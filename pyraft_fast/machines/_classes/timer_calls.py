@@ -21,11 +21,11 @@ from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.mistakes import check_finished
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._values.plain import decode, encode, plain
+from pyraft_fast.machines._values.class_changes.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.class_changes.walk import Record, records_in
+from pyraft_fast.machines._values.data.plain import decode, encode, plain
 from pyraft_fast.machines._values.purpose import CALL, CONVERTED_CALL, STORE
-from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import Record, records_in
 
 
 class TimerCalls:

@@ -33,7 +33,7 @@ from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.conversions.state import ITEM_BYTES_MAX
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 
 MILLISECOND: Final = timedelta(milliseconds=1)

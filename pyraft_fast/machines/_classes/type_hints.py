@@ -12,8 +12,8 @@ from msgspec import UnsetType
 from pyraft_fast._runtime.signatures import with_annotations
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._values.constraints import annotate
-from pyraft_fast.machines._values.hints import (
+from pyraft_fast.machines._values.annotations.constraints import annotate
+from pyraft_fast.machines._values.annotations.hints import (
     Resolved,
     Scope,
     bind,
@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.hints import (
     underlying,
     without_metadata,
 )
-from pyraft_fast.machines._values.models import missing
+from pyraft_fast.machines._values.pydantic_classes.models import missing
 from pyraft_fast.machines._values.stored import has_stored
 from pyraft_fast.machines._values.value_type import ValueType
 

@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from pyraft_fast.machines._values.class_changes.places import edges_of
 from pyraft_fast.machines._values.codecs import Choice, Codec, RecordCodec, TupleCodec
-from pyraft_fast.machines._values.places import edges_of
-from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.data.plain import to_json
 from pyraft_fast.machines._values.value_type import ValueType
 
 

@@ -222,7 +222,7 @@ class MachineExecutor(Executor):
         """Until `end`, note whether a call meets unknown fields.
 
         The pipeline asks for this if another node has a newer program, and then tests
-        `has_met_unknown()` after each call. `_versions.outlines` explains why.
+        `has_met_unknown()` after each call. `_versions.serving.outlines` explains why.
         """
         self._watches_unknown = True
         self._has_met_unknown = False

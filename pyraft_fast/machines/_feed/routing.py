@@ -17,7 +17,7 @@ from pyraft_fast.machines._indexes.entries import Layout
 from pyraft_fast.machines._indexes.field_reader import FieldReader
 from pyraft_fast.machines._indexes.layers import TOP
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._values.standard_values import standard
+from pyraft_fast.machines._values.data.standard_values import standard
 
 
 class Router:

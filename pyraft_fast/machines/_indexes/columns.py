@@ -19,9 +19,9 @@ from msgspec import inspect as type_info
 from pyraft_fast._native._index import comparable, follow
 from pyraft_fast.machines._indexes.properties import property_type
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.data.standard_values import standard
 from pyraft_fast.machines._values.purpose import ANSWER
-from pyraft_fast.machines._values.standard_values import standard
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
 
 NUMBERS: Final = (type_info.IntType, type_info.FloatType, type_info.BoolType)
 # Values of these classes have a sort key without any conversion.

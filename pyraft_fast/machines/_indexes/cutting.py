@@ -12,7 +12,7 @@ from msgspec import inspect as type_info
 from pyraft_fast._native._index import Cutter, comparable, sort_key
 from pyraft_fast.machines._indexes.columns import Column, Summand
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 
 FORMS: Final[dict[type, str]] = {
     type_info.StrType: "s",

@@ -22,7 +22,7 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.codecs.base import Codec
 from pyraft_fast.machines._values.conversions.state import noting
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data.plain import decode, encode
 
 
 class FieldReader:

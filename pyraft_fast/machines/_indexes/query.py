@@ -43,7 +43,7 @@ from pyraft_fast.machines._indexes.layers import (
     take,
 )
 from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
-from pyraft_fast.machines._values.standard_values import standard
+from pyraft_fast.machines._values.data.standard_values import standard
 
 if TYPE_CHECKING:
     from pyraft_fast.machines._indexes.columns import Summand

@@ -2,7 +2,7 @@
 
 With `type Orders = dict[str, Order]`, the field `orders: Orders` is a table. But it remains one
 value below level 12, and until the leader has moved its items into the table
-(`_versions.renewal`).
+(`_versions.jobs.renewal`).
 """
 
 from typing import Any

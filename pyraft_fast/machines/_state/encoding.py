@@ -9,7 +9,7 @@ fields, and its `keep` encodes a value and puts them back:
     self.orders[7] = Order()                         a new one inherits the note, with a warning
     del self.orders[7]; self.orders[7] = Order()     after a removal, the key passes on nothing
 
-`_values.unknown_fields` has the rules by which a record gets such fields.
+`_values.class_changes.unknown_fields` has the rules by which a record gets such fields.
 
 Writes use `encode_with_unknown`. But below level 10, a write that every node runs must store the
 same bytes as release 0.9, so it uses `encode_declared`, which does not keep unknown fields.
@@ -24,8 +24,8 @@ import msgspec
 
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.class_changes.rewriting import rewritten, without_dropped
 from pyraft_fast.machines._values.growth import LARGE_BYTES_MIN
-from pyraft_fast.machines._values.rewriting import rewritten, without_dropped
 from pyraft_fast.machines._values.value_type import ValueType
 
 

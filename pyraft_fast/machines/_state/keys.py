@@ -21,9 +21,9 @@ from pyraft_fast.machines._state.migrate_signals import Misread
 from pyraft_fast.machines._state.spellings import Spellings
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.data.standard_values import standard
 from pyraft_fast.machines._values.losses import Loss
 from pyraft_fast.machines._values.purpose import LEGACY_STORE_LIMITED, STORE_LIMITED
-from pyraft_fast.machines._values.standard_values import standard
 from pyraft_fast.machines._values.value_type import ValueType
 
 encode_json: Final = msgspec.json.Encoder().encode

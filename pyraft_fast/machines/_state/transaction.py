@@ -29,9 +29,9 @@ from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.watchers import StoreWatcher
 from pyraft_fast.machines._state.write_set import WriteSet
+from pyraft_fast.machines._values.class_changes.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.messages import explained
-from pyraft_fast.machines._values.unknown_fields import UnknownFields
 from pyraft_fast.machines._values.value_type import ValueType
 
 

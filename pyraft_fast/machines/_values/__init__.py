@@ -13,19 +13,26 @@ annotation becomes a graph of *codecs*, one for each type in it:
 Each such pass is given a `Purpose`, which says where the value goes and how strictly it is
 checked. Start reading at `value_type`, through which other packages use all this.
 
-    the interface         value_type, conversions/
-    building the graph    building/, hints, known_types, constraints, limits
-    record classes        records, record_classes, record_checks, hooks
-    the codecs            codecs/, rare_codecs, tagged, pseudo_scalar, members, two_formats
-    their helpers         purpose, plain, standard_values, times, iterators, by_identity
-    pydantic              models, validation, model_codecs, opaque, opaque_records,
-                          pydantic_internals
-    facts about a type    traits/, places, immutable, fingerprinted
-    classes that change   stored, unknown_fields, rewriting, walk, enum_translation, enum_fallbacks
-    finding losses        losses, differences, undeclared_attributes, loaded_attributes, withheld,
-                          equality, growth, messages
-    calls                 arguments, answer, carried_fields
-    a machine's dicts     table, dict_views
+Each folder imports only those above it:
+
+    pydantic_classes   inspects pydantic's classes, and runs their validators
+    data               converts data to bytes, and handles times and other single scalars
+    annotations        resolves annotations, and reads their constraints
+    records            inspects record classes of all kinds, and their instances
+    losses             refuses a value that would not come back whole
+    codecs             the codecs of the common types, which are compiled
+    special_codecs     the codecs of all other types
+    traits             facts about a type as a whole
+    building           builds the graph of codecs for an annotation
+    conversions        the methods of `ValueType`
+    class_changes      handles stored values whose classes have changed
+
+Any folder may import `purpose`, `messages` and `dict_views`, and the annotations that programs use,
+in `stored` and `table`. The other modules build on `value_type`: `arguments` and `answer` for
+calls, `fingerprinted` for a command's checksum, and `growth` for a warning about large values.
+
+Do not move `stored`, `table`, `messages`, `answer` or `losses` lightly. A type's name counts in old
+fingerprints, and an exception travels to other nodes under the name of its module.
 
 These rules always hold:
 

@@ -25,10 +25,14 @@ from typing import Any, Protocol
 import msgspec
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values import record_classes
+from pyraft_fast.machines._values.class_changes.unknown_fields import (
+    FieldName,
+    UnknownFields,
+    omit_lacking,
+)
 from pyraft_fast.machines._values.conversions.words import PREPARED
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.messages import misfit
-from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
     ARGUMENT,
     NEW_ARGUMENT,
@@ -37,7 +41,7 @@ from pyraft_fast.machines._values.purpose import (
     TIMER_ARGUMENT,
     Purpose,
 )
-from pyraft_fast.machines._values.unknown_fields import FieldName, UnknownFields, omit_lacking
+from pyraft_fast.machines._values.records import class_behaviour
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -60,8 +64,8 @@ class FieldCheck:
 
     def lifted(self, codec: Any, record: Any, unknown: dict[Any, Any]) -> None:
         for name in unknown:
-            is_input = record_classes.is_init_var(codec.cls, name)
-            if not (is_input or record_classes.ignores_extras(codec.cls)):
+            is_input = class_behaviour.is_init_var(codec.cls, name)
+            if not (is_input or class_behaviour.ignores_extras(codec.cls)):
                 self._others.check(codec.cls, name, self._can_keep)
 
     def lowered(self, codec: Any, record: Any, data: dict[Any, Any]) -> None:

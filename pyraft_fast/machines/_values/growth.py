@@ -9,9 +9,10 @@ from collections import deque
 from typing import Any, Final, get_args
 
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast.machines._values import models, records
 from pyraft_fast.machines._values.conversions.state import ITEM_BYTES_MAX
 from pyraft_fast.machines._values.messages import title_of
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.records import record_fields
 
 logger = get_logger(__name__)
 
@@ -28,7 +29,7 @@ def warn_if_long(place: str, name: str, value: Any, declared: Any, key_title: st
     """
     candidates = {name: (value, declared)}
     if models.is_record(type(value)):
-        hints = records.hints_of(type(value))
+        hints = record_fields.hints_of(type(value))
         candidates = {field: (getattr(value, field, None), hint) for field, hint in hints.items()}
 
     for field, (content, hint) in candidates.items():

@@ -13,10 +13,10 @@ from typing import Any, Final
 import msgspec
 
 from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._values.annotations.hints import Scope
 from pyraft_fast.machines._values.building.tree import TreeBuilder, UnfilledBuilder
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.conversions.keys import KeyConversions
-from pyraft_fast.machines._values.hints import Scope
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.purpose import STORE
 from pyraft_fast.machines._values.traits import Traits

@@ -28,22 +28,22 @@ from pyraft_fast._store.kinds import Kinds
 from pyraft_fast._store.results import unpack_result
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._versions import catalog
-from pyraft_fast.machines._versions.default_writer import DefaultWriter
-from pyraft_fast.machines._versions.driver import MigrationDriver
-from pyraft_fast.machines._versions.history import History
-from pyraft_fast.machines._versions.job_context import JobContext
-from pyraft_fast.machines._versions.lineage import INTERNAL_MACHINES, Lineage, OldLogs
-from pyraft_fast.machines._versions.local import local_entries
-from pyraft_fast.machines._versions.outlines import Outlines
-from pyraft_fast.machines._versions.plan import conflict_of
-from pyraft_fast.machines._versions.recording import is_recorded
-from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.rename_verdicts import keeping_name
+from pyraft_fast.machines._versions.catalog import catalog
+from pyraft_fast.machines._versions.catalog.history import History
+from pyraft_fast.machines._versions.comparing.verdicts import Conflict
+from pyraft_fast.machines._versions.jobs.driver import MigrationDriver
+from pyraft_fast.machines._versions.jobs.job_context import JobContext
+from pyraft_fast.machines._versions.jobs.local import local_entries
+from pyraft_fast.machines._versions.jobs.recording import is_recorded
+from pyraft_fast.machines._versions.planning.plan import conflict_of
+from pyraft_fast.machines._versions.planning.rename_verdicts import keeping_name
+from pyraft_fast.machines._versions.releases.release import Release
+from pyraft_fast.machines._versions.serving.default_writer import DefaultWriter
+from pyraft_fast.machines._versions.serving.lineage import INTERNAL_MACHINES, Lineage, OldLogs
+from pyraft_fast.machines._versions.serving.outlines import Outlines
+from pyraft_fast.machines._versions.serving.steps import MigrationSteps, Step
+from pyraft_fast.machines._versions.serving.timer_reads import TimerReader
 from pyraft_fast.machines._versions.status import VersionStatus
-from pyraft_fast.machines._versions.steps import MigrationSteps, Step
-from pyraft_fast.machines._versions.timer_reads import TimerReader
-from pyraft_fast.machines._versions.verdicts import Conflict
 
 
 class Registry(MachineVersions):

@@ -11,10 +11,10 @@ from pyraft_fast._commands.upgrades import MigrationHost, NodeOffers
 from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast._store.databases import Databases
 from pyraft_fast._store.store import Store
-from pyraft_fast.machines._versions import catalog
-from pyraft_fast.machines._versions.conversion import END
-from pyraft_fast.machines._versions.driver import MigrationDriver
-from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.catalog import catalog
+from pyraft_fast.machines._versions.jobs.driver import MigrationDriver
+from pyraft_fast.machines._versions.serving.conversion import END
+from pyraft_fast.machines._versions.serving.lineage import Lineage
 
 
 class VersionStatus:

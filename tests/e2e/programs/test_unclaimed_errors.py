@@ -7,7 +7,7 @@ import pytest
 
 from pyraft_fast import Machine, Node, Timers, converts, raft, write
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._versions import migration
+from pyraft_fast.machines._versions.migrating import migration
 from pyraft_fast.worker.idle import idle
 from tests.e2e.cluster import connect, eventually, free_port
 

@@ -6,7 +6,8 @@ from uuid import UUID, uuid4
 import pytest
 
 from pyraft_fast import read, write
-from pyraft_fast.machines._versions import completion, registry
+from pyraft_fast.machines._versions import registry
+from pyraft_fast.machines._versions.serving import completion
 from tests.sim.cluster import Cluster
 from tests.unit.machines.bench import machine
 

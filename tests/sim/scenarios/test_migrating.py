@@ -9,9 +9,9 @@ import pytest
 from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast._tools.data.timeline import system_commands
-from pyraft_fast.machines._versions import completion
-from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
-from pyraft_fast.machines._versions.migration_job import MigrationJob
+from pyraft_fast.machines._versions.jobs.migration_job import MigrationJob
+from pyraft_fast.machines._versions.serving import completion
+from pyraft_fast.machines._versions.serving.default_writer import DEFAULTS_STEP
 from tests.sim import seats
 from tests.sim.cluster import Cluster, Node
 from tests.unit.machines.bench import machine

@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast import Machine, Timers, converts, read, write
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
-from pyraft_fast.machines._versions.job_context import JobContext
+from pyraft_fast.machines._versions.jobs.job_context import JobContext
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process

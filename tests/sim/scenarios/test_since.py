@@ -8,7 +8,7 @@ import pytest
 from pydantic import BaseModel
 
 from pyraft_fast import Machine, converts, read, write
-from pyraft_fast.machines._versions.outlines import Outlines
+from pyraft_fast.machines._versions.serving.outlines import Outlines
 from pyraft_fast.protocol._plain import pack_plain
 from tests.sim.cluster import Cluster
 

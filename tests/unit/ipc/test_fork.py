@@ -38,7 +38,7 @@ def keep_calling(function):
 """
 DEADLY_HANDLER = """
 from pyraft_fast._native._forking import bare_fork
-from pyraft_fast.machines._versions.forked import ForkedJob
+from pyraft_fast.machines._versions.jobs.forked import ForkedJob
 from pyraft_fast import Node
 
 libc = ctypes.CDLL(None)

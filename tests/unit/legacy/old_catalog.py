@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from pyraft_fast.machines._versions import driver, migration_job, recording
+from pyraft_fast.machines._versions.jobs import driver, migration_job, recording
 
 
 class LegacyRelease:

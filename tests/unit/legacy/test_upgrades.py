@@ -8,9 +8,9 @@ import pytest
 from pyraft_fast import Index, write
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.conversion import END
-from pyraft_fast.machines._versions.steps import step_words
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.serving.conversion import END
+from pyraft_fast.machines._versions.serving.steps import step_words
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch
 from tests.unit.machines.releases import account, release

@@ -5,9 +5,9 @@ from typing import Any
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._store.rules import COMPUTED_WRITES
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.migration import Migration
-from pyraft_fast.machines._versions.steps import step_words
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.migrating.migration import Migration
+from pyraft_fast.machines._versions.serving.steps import step_words
 from tests.unit.machines.bench import Bench
 from tests.unit.machines.seats import First
 

@@ -19,7 +19,7 @@ from pyraft_fast import Machine, Table, Timers, read, write
 from pyraft_fast._calling.methods import Calls
 from pyraft_fast._commands.machine_call import REMOTE, machine_call
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values.by_identity import SWEEP_COUNT_MIN, ByIdentity
+from pyraft_fast.machines._values.records.by_identity import SWEEP_COUNT_MIN, ByIdentity
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, replaying, sent, stored

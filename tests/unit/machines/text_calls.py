@@ -3,7 +3,7 @@
 from typing import Any
 
 from pyraft_fast.machines._classes.method import Method
-from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.data.plain import to_json
 
 
 def as_text(method: Method, *arguments: Any) -> list[str]:

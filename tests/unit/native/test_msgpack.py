@@ -10,7 +10,7 @@ from msgspec.msgpack import Ext, decode, encode
 
 from pyraft_fast._native._entry import KIND_COMMANDS, CommandDecoder, packb, seal, unpackb
 from pyraft_fast._native._msgpack import is_decimal, new_reader, new_writer, pick, shared_length
-from pyraft_fast.machines._values.plain import encode_as_answer
+from pyraft_fast.machines._values.data.plain import encode_as_answer
 from pyraft_fast.protocol._plain import PackedArgument, pack_plain, unpack_plain, unpack_words
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

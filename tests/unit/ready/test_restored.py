@@ -26,7 +26,7 @@ from pyraft_fast._tools import recover
 from pyraft_fast.errors import StartError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._classes.timers import Timer
-from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.catalog import catalog
 from pyraft_fast.ready import Config, Locks, Queue
 from pyraft_fast.ready.config import Value
 from pyraft_fast.testing import Cluster

@@ -10,8 +10,8 @@ from pyraft_fast import Index, converts
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._versions import completion
-from pyraft_fast.machines._versions import release as releases
+from pyraft_fast.machines._versions.releases import release as releases
+from pyraft_fast.machines._versions.serving import completion
 from tests.support.spies import spy
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release, renting

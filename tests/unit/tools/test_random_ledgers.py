@@ -14,7 +14,7 @@ from pyraft_fast import Machine, Stored, Table, converts, write
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._tools.sql import tables
 from pyraft_fast.errors import CommandError, HandlerError
-from pyraft_fast.machines._versions.catalog import entry_of
+from pyraft_fast.machines._versions.catalog.catalog import entry_of
 from pyraft_fast.testing import Cluster
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench

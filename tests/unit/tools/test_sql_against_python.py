@@ -25,7 +25,7 @@ from pyraft_fast._tools.data.stored_machines import machines_in
 from pyraft_fast._tools.sql.database import Database, literal
 from pyraft_fast._tools.sql.export import export
 from pyraft_fast._tools.sql.tables import tables_of
-from pyraft_fast.machines._values.known_types import SCALARS
+from pyraft_fast.machines._values.annotations.known_types import SCALARS
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.tools.copies import answer, database_of

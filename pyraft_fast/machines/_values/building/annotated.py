@@ -13,9 +13,11 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast.machines._values import constraints, models, pydantic_internals, stored
+from pyraft_fast.machines._values import stored
+from pyraft_fast.machines._values.annotations import constraints
 from pyraft_fast.machines._values.building.builder import Builder, unchecked
 from pyraft_fast.machines._values.codecs import Codec
+from pyraft_fast.machines._values.pydantic_classes import models, pydantic_internals
 
 REGEX_ENGINE: Final = "rust-regex"  # pydantic's default
 

@@ -1,8 +1,8 @@
 """The state that all steps of building one graph share, and their fallback to pydantic.
 
 A codec depends on more than its annotation. A quoted name is looked up in the module of the class
-around it, for example. `AnnotationContext` holds them, and `within` changes them for one
-descent.
+around it, for example. `AnnotationContext` holds such surroundings, and `within` changes them for
+one descent.
 """
 
 import contextlib
@@ -11,16 +11,22 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-from pyraft_fast.machines._values import hooks, record_classes, records
+from pyraft_fast.machines._values.annotations.constraints import Check
+from pyraft_fast.machines._values.annotations.hints import (
+    Resolved,
+    Scope,
+    bind,
+    extra_items_of,
+    resolve,
+)
 from pyraft_fast.machines._values.codecs import Anything, Checked, Codec, RecordCodec
-from pyraft_fast.machines._values.constraints import Check
-from pyraft_fast.machines._values.hints import Resolved, Scope, bind, extra_items_of, resolve
-from pyraft_fast.machines._values.model_codecs import Model
-from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
-from pyraft_fast.machines._values.rare_codecs import Backlink
-from pyraft_fast.machines._values.tagged import UNION, Tagged, respelled
-from pyraft_fast.machines._values.two_formats import Object, TwoFormats
+from pyraft_fast.machines._values.records import class_behaviour, hooks, record_fields
+from pyraft_fast.machines._values.special_codecs.model_codecs import Model
+from pyraft_fast.machines._values.special_codecs.opaque import Opaque, opaque_or_none
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.special_codecs.rare_codecs import Backlink
+from pyraft_fast.machines._values.special_codecs.tagged import UNION, Tagged, respelled
+from pyraft_fast.machines._values.special_codecs.two_formats import Object, TwoFormats
 
 
 class OpenAnnotation(NamedTuple):
@@ -139,7 +145,7 @@ class Builder:
 
     def field_hints(self, hint: Any) -> dict[str, Any]:
         """The types of a record's fields."""
-        return self._filled(partial(records.hints_of, hint))
+        return self._filled(partial(record_fields.hints_of, hint))
 
     def _filled[R](self, find: Callable[[bool], R]) -> R:
         """Call a function of `hints`, and note whether release 0.11 gets another type from it."""
@@ -168,7 +174,7 @@ class Builder:
         """The function that makes a record from its fields, or None for a TypedDict."""
         # Release 0.8 runs `__post_init__` on copies of the fields, whereas we run it on the real
         # ones.
-        self.differs_at_level_8 |= record_classes.has_hook(cls)
+        self.differs_at_level_8 |= class_behaviour.has_hook(cls)
         return hooks.rebuilder(cls)
 
     def abandon(self, codec: RecordCodec, error: TypeError) -> None:

@@ -10,21 +10,17 @@ from functools import partial
 from itertools import takewhile
 from typing import Any, Final, get_args
 
-from pyraft_fast.machines._values import (
-    constraints,
-    models,
-    pydantic_internals,
-    record_classes,
-    records,
-    stored,
-)
+from pyraft_fast.machines._values import stored
+from pyraft_fast.machines._values.annotations import constraints
+from pyraft_fast.machines._values.annotations.hints import scope_of
 from pyraft_fast.machines._values.building.annotated import build_annotated
 from pyraft_fast.machines._values.building.builder import Builder
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
-from pyraft_fast.machines._values.hints import scope_of
-from pyraft_fast.machines._values.model_codecs import Dataclass, Model
-from pyraft_fast.machines._values.pydantic_internals import EXTRA
-from pyraft_fast.machines._values.rare_codecs import OpenDict
+from pyraft_fast.machines._values.pydantic_classes import models, pydantic_internals
+from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import EXTRA
+from pyraft_fast.machines._values.records import class_behaviour, record_fields
+from pyraft_fast.machines._values.special_codecs.model_codecs import Dataclass, Model
+from pyraft_fast.machines._values.special_codecs.rare_codecs import OpenDict
 
 UNSTORABLE: Final = (TypeError, NameError, ValueError)
 
@@ -77,7 +73,7 @@ def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
         hints = builder.field_hints(hint)
         infos = models.fields_of(cls)  # empty unless the class is pydantic's
         fields = []
-        for field in records.list_fields(cls):
+        for field in record_fields.list_fields(cls):
             scope = (*scope_of(cls, field.name), *builder.context.scope)
             # A cycle through a record ends at its registered codec, so it needs no `Backlink` to
             # the annotations outside.
@@ -128,11 +124,11 @@ def _without_fields(builder: Builder, cls: Any, has_extra_items: bool) -> Record
     codec.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
     codec.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
 
-    codec.is_mutable = not record_classes.is_frozen(cls)
+    codec.is_mutable = not class_behaviour.is_frozen(cls)
     codec.is_unknown_to_msgspec = is_model
     codec.has_more_than_fields = has_extra_items or (is_model and not models.has_only_fields(cls))
-    codec.post_init = record_classes.post_init_of(cls)
-    codec.has_custom_output = record_classes.has_custom_output(cls)
+    codec.post_init = class_behaviour.post_init_of(cls)
+    codec.has_custom_output = class_behaviour.has_custom_output(cls)
     return codec
 
 

@@ -10,7 +10,13 @@ from enum import EnumMeta
 from functools import partial
 from typing import Annotated, Any, Union, get_args, get_origin
 
-from pyraft_fast.machines._values import known_types, models, validation
+from pyraft_fast.machines._values.annotations import known_types
+from pyraft_fast.machines._values.annotations.hints import (
+    COLLECTIONS,
+    MAPPINGS,
+    Resolved,
+    is_same_type,
+)
 from pyraft_fast.machines._values.building.annotated import build_annotated
 from pyraft_fast.machines._values.building.builder import Builder, OpenAnnotation, unchecked
 from pyraft_fast.machines._values.building.record_types import build_record, build_self
@@ -25,10 +31,10 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.hints import COLLECTIONS, MAPPINGS, Resolved, is_same_type
-from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.opaque import Opaque, opaque_or_none
-from pyraft_fast.machines._values.rare_codecs import (
+from pyraft_fast.machines._values.pydantic_classes import models, validation
+from pyraft_fast.machines._values.special_codecs.members import Members
+from pyraft_fast.machines._values.special_codecs.opaque import Opaque, opaque_or_none
+from pyraft_fast.machines._values.special_codecs.rare_codecs import (
     Backlink,
     CheckedDeque,
     CheckedSet,
@@ -37,8 +43,8 @@ from pyraft_fast.machines._values.rare_codecs import (
     FrozenMap,
     UntypedSet,
 )
-from pyraft_fast.machines._values.tagged import Tagged
-from pyraft_fast.machines._values.two_formats import ITERABLES
+from pyraft_fast.machines._values.special_codecs.tagged import Tagged
+from pyraft_fast.machines._values.special_codecs.two_formats import ITERABLES
 
 
 class TreeBuilder(Builder):

@@ -20,14 +20,15 @@ from typing import Any, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import constraints, stored
+from pyraft_fast.machines._values import stored
+from pyraft_fast.machines._values.annotations import constraints
+from pyraft_fast.machines._values.annotations.constraints import Check
+from pyraft_fast.machines._values.annotations.hints import without_metadata
 from pyraft_fast.machines._values.building.builder import Builder
 from pyraft_fast.machines._values.codecs import TAG, Checked, Choice, Codec, Scalar
-from pyraft_fast.machines._values.constraints import Check
-from pyraft_fast.machines._values.hints import without_metadata
-from pyraft_fast.machines._values.model_codecs import Model, ModelChoice
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
-from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.special_codecs.model_codecs import Model, ModelChoice
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.special_codecs.rare_codecs import Backlink
 
 
 def build_union(builder: Builder, args: tuple[Any, ...]) -> Codec:

@@ -20,7 +20,7 @@ and containers, which have exactly the declared class and fields. Everything els
 
 Most of these modules are compiled with Cython, which is why they prefer loops to generators, and
 test `type(x) is list` before `isinstance`. The codecs that need not be compiled are in
-`rare_codecs`, `model_codecs`, `members`, `tagged`, `two_formats` and `opaque`.
+`special_codecs`.
 """
 
 from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Checked, Codec

@@ -8,8 +8,8 @@ from typing import Any, Final
 from msgspec import ValidationError
 
 from pyraft_fast._native._msgpack import Reader, Writer
+from pyraft_fast.machines._values.data.plain import decode, encode, plain, rank
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
-from pyraft_fast.machines._values.plain import decode, encode, plain, rank
 from pyraft_fast.machines._values.purpose import LEGACY_STORE, STORE, Purpose
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses

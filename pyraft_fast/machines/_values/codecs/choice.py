@@ -17,13 +17,13 @@ import msgspec
 from msgspec import ValidationError
 
 from pyraft_fast._native._msgpack import Reader, Writer
-from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs.base import LIST_LIKE, TAG, Codec
 from pyraft_fast.machines._values.codecs.containers import ItemsCodec, TupleCodec
 from pyraft_fast.machines._values.codecs.record import RecordCodec
 from pyraft_fast.machines._values.codecs.scalars import Scalar
-from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.data.plain import to_json
 from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.pydantic_classes import models
 
 
 class Choice(Codec):

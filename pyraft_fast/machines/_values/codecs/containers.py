@@ -21,7 +21,7 @@ from pyraft_fast.machines._values.codecs.base import (
     unexpected,
 )
 from pyraft_fast.machines._values.codecs.scalars import Scalar
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.purpose import Purpose
 
 # Ends the message for stored keys or elements that have become equal when loaded.

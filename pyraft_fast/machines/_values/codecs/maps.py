@@ -24,12 +24,13 @@ from msgspec import ValidationError
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast._native._msgpack import Reader, Writer
-from pyraft_fast.machines._values import losses, models
+from pyraft_fast.machines._values import losses
 from pyraft_fast.machines._values.codecs.base import Codec, prefix_path, unexpected
 from pyraft_fast.machines._values.codecs.containers import MERGED
 from pyraft_fast.machines._values.codecs.scalars import Scalar
-from pyraft_fast.machines._values.plain import decode, encode, from_json, to_json
+from pyraft_fast.machines._values.data.plain import decode, encode, from_json, to_json
 from pyraft_fast.machines._values.purpose import CALL, ENCODE, Purpose, Route
+from pyraft_fast.machines._values.pydantic_classes import models
 
 # The texts that `escape_null` gives one more backslash.
 NULL_LIKE: Final = re.compile(r"\\*null")

@@ -22,19 +22,19 @@ from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Reader
 from pyraft_fast._native._records import values_in_order
 from pyraft_fast._store.rules import EXACT_TYPES
-from pyraft_fast.machines._values import (
-    carried_fields,
-    loaded_attributes,
-    record_checks,
-    record_classes,
-    records,
-)
 from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Codec, prefix_path
 from pyraft_fast.machines._values.codecs.record_layout import is_required_in
 from pyraft_fast.machines._values.codecs.record_lowering import RecordLowering
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
+from pyraft_fast.machines._values.losses import loaded_attributes
 from pyraft_fast.machines._values.purpose import Purpose
-from pyraft_fast.machines._values.pydantic_internals import FIELDS_SET
+from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import FIELDS_SET
+from pyraft_fast.machines._values.records import (
+    carried_fields,
+    class_behaviour,
+    record_fields,
+    round_trip_checks,
+)
 
 ENCODED_GIVEN: Final = encode(GIVEN)
 set_attribute: Final = object.__setattr__
@@ -51,7 +51,7 @@ class RecordCodec(RecordLowering):
         record = fields if self._rebuild is None else self._loaded(self._rebuild(fields))
         if purpose.is_strict and self.post_init is not None:
             # This lets a msgspec struct's hook refuse the value, and ignores other records.
-            record_checks.check_struct(record)
+            round_trip_checks.check_struct(record)
 
         if purpose.is_answer and self._has_unknown(data):
             carried_fields.keep(self.cls, record, self.unknown_in(data))
@@ -134,7 +134,7 @@ class RecordCodec(RecordLowering):
         fields = self._lift_fields(data, purpose)
         entries = self.by_name(data)
         if purpose.is_text and hasattr(self.cls, "__attrs_attrs__") and entry_allows(EXACT_TYPES):
-            record_checks.run_converters(self.cls, fields, entries)
+            round_trip_checks.run_converters(self.cls, fields, entries)
         record = self.make(fields)
 
         for name, tag in self.tag.items():
@@ -166,7 +166,7 @@ class RecordCodec(RecordLowering):
         if purpose.is_legacy or not self._takes_init_vars:
             self.post_init(record if purpose.is_text else copy.deepcopy(record))
         elif purpose.is_text:  # a Python caller's `InitVar` is gone once its hook has run
-            self.post_init(record, *record_classes.init_vars_in(self.cls, data))
+            self.post_init(record, *class_behaviour.init_vars_in(self.cls, data))
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
         record = self.read_regular(self._head, source, purpose)
@@ -222,7 +222,9 @@ class RecordCodec(RecordLowering):
         return record
 
 
-def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) -> None:
+def _fill_default(
+    fields: dict[str, Any], field: record_fields.RecordField, purpose: Purpose
+) -> None:
     """Give a field that the data lack its default. Raises ValidationError if it is required."""
     if purpose.takes_notes:
         purpose.lacks_default |= field.has_default or (purpose.is_call and not field.is_required)

@@ -15,18 +15,19 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._native._msgpack import new_reader, new_writer
-from pyraft_fast.machines._values import models, record_checks, record_classes, records
 from pyraft_fast.machines._values.codecs.base import GIVEN, SEQUENCES, TAG, Codec, unexpected
 from pyraft_fast.machines._values.codecs.stand_ins import StandIns
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.purpose import Purpose
-from pyraft_fast.machines._values.undeclared_attributes import hides_attributes
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.records import class_behaviour, record_fields, round_trip_checks
+from pyraft_fast.machines._values.records.undeclared_attributes import hides_attributes
 
 
 class BoundField:
     """A field of a record, bound to its codec, and with its names ready for the fast paths."""
 
-    def __init__(self, field: records.RecordField, codec: Codec, is_positional: bool) -> None:
+    def __init__(self, field: record_fields.RecordField, codec: Codec, is_positional: bool) -> None:
         self.field, self.codec = field, codec
         self.name = sys.intern(field.name)  # so that it is the very key in a `__dict__`
         self.stored_name = field.stored_name
@@ -62,10 +63,10 @@ class RecordLayout(Codec):
         self.unstorable_reason: str | None = None  # set if a field could not get a codec
 
         self.may_omit = False  # whether a subclass needs `omit` to be called
-        self._takes_init_vars = record_classes.takes_init_vars(cls)
+        self._takes_init_vars = class_behaviour.takes_init_vars(cls)
         # These raise for an instance that would not come back from its fields alone.
-        self.checks = record_checks.checks_of(cls, rebuild)
-        self._has_fields_in_dict = record_classes.has_fields_in_dict(cls)
+        self.checks = round_trip_checks.checks_of(cls, rebuild)
+        self._has_fields_in_dict = class_behaviour.has_fields_in_dict(cls)
         # Attributes besides the fields show in the length of some classes' `__dict__`. In others we
         # must search for them. Most classes with slots can have none.
         self._counts_attributes = self._has_fields_in_dict or self._is_model
@@ -137,7 +138,7 @@ class RecordLayout(Codec):
         return {name: item for name, item in data.items() if name not in self._known}
 
 
-def is_required_in(field: records.RecordField, purpose: Purpose) -> bool:
+def is_required_in(field: record_fields.RecordField, purpose: Purpose) -> bool:
     """Whether data must have a field.
 
     `was_required` includes the keys without which release 0.6 cannot read the data.

@@ -21,13 +21,16 @@ from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Writer
 from pyraft_fast._native._records import own_attribute, values_in_order
 from pyraft_fast._store.rules import EXACT_TYPES, WHOLE_VALUES
-from pyraft_fast.machines._values import carried_fields, loaded_attributes, losses, models
+from pyraft_fast.machines._values import losses
 from pyraft_fast.machines._values.codecs.base import GIVEN, Codec, prefix_path
 from pyraft_fast.machines._values.codecs.record_layout import RecordLayout, is_required_in
-from pyraft_fast.machines._values.plain import descend, plain
+from pyraft_fast.machines._values.data.plain import descend, plain
+from pyraft_fast.machines._values.losses import loaded_attributes
 from pyraft_fast.machines._values.purpose import CALL, Purpose
-from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET
-from pyraft_fast.machines._values.undeclared_attributes import has_changed_attributes
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import EXTRA, FIELDS_SET
+from pyraft_fast.machines._values.records import carried_fields
+from pyraft_fast.machines._values.records.undeclared_attributes import has_changed_attributes
 
 
 class RecordLowering(RecordLayout):

@@ -25,17 +25,13 @@ from msgspec import inspect as msgspec_types
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._msgpack import Reader, Writer, is_decimal
 from pyraft_fast._store.rules import EXACT_TYPES
-from pyraft_fast.machines._values import (
-    enum_translation,
-    known_types,
-    losses,
-    models,
-    standard_values,
-    times,
-)
+from pyraft_fast.machines._values import losses
+from pyraft_fast.machines._values.annotations import known_types
 from pyraft_fast.machines._values.codecs.base import LIST_LIKE, Codec, shaped_like
-from pyraft_fast.machines._values.plain import decode, descend, encode, plain, replace_scalars
+from pyraft_fast.machines._values.data import enum_translation, standard_values, times
+from pyraft_fast.machines._values.data.plain import decode, descend, encode, plain, replace_scalars
 from pyraft_fast.machines._values.purpose import CALL, ENCODE, RETURN, Purpose
+from pyraft_fast.machines._values.pydantic_classes import models
 from pyraft_fast.protocol._zoned_times import FOLDED, Real
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"

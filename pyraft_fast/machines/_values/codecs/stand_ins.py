@@ -14,9 +14,10 @@ from typing import Any
 
 from msgspec import ValidationError
 
-from pyraft_fast.machines._values import losses, record_classes, records
+from pyraft_fast.machines._values import losses
 from pyraft_fast.machines._values.codecs.base import GIVEN, TAG, Codec, prefix_path
 from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.records import class_behaviour, record_fields
 
 
 class StandIns:
@@ -25,7 +26,7 @@ class StandIns:
     def __init__(
         self,
         cls: type,
-        fields: list[tuple[records.RecordField, Codec]],
+        fields: list[tuple[record_fields.RecordField, Codec]],
         tag: dict[str, Any],
         has_more_than_fields: bool,
         takes_any_field: bool,
@@ -48,13 +49,13 @@ class StandIns:
         typo or a rename, after which a default would silently replace the real value. A model with
         `has_more_than_fields` is exempt, since it may hold more than its declared fields.
         """
-        entries = records.fields_in(value)
+        entries = record_fields.fields_in(value)
         # The stand-in's fields that none of ours has matched yet. A tag is not a field.
         unused = {*entries} - {*self.tag, TAG}
 
         # A migration may set a new field on an instance of the old class, as in `old.due = 5`.
         if hasattr(value, "__dict__") and not isinstance(value, dict):
-            added = records.own_attributes(value) - entries.keys()
+            added = record_fields.own_attributes(value) - entries.keys()
             for field, _ in self._fields:
                 if field.name in added and field.stored_name not in entries:
                     entries[field.stored_name] = getattr(value, field.name)
@@ -82,7 +83,7 @@ class StandIns:
 
     def _check_unused(self, given: type, names: set[Any], purpose: Purpose) -> None:
         """Refuse to drop a stand-in's fields, unless a later version of its class has done so."""
-        if not record_classes.are_namesakes(given, self.cls):
+        if not class_behaviour.are_namesakes(given, self.cls):
             losses.check_undeclared(self.cls, names - {GIVEN}, purpose)
 
     def lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
@@ -113,7 +114,7 @@ class StandIns:
         The receiver cannot do the renaming. If `fee` is stored as "fee_cents", it must assume that
         a "fee" in the data is an older field that has been removed.
         """
-        entries = records.fields_in(value)
+        entries = record_fields.fields_in(value)
         entries = self.with_stored_names(entries if isinstance(value, dict) else self.tag | entries)
         for field, codec in self._fields:
             if field.stored_name in entries:
@@ -122,11 +123,13 @@ class StandIns:
 
     def has_all_fields(self, value: Any) -> bool:
         """Whether a stand-in has each of our fields under its stored name."""
-        return {field.stored_name for field, _ in self._fields} <= records.fields_in(value).keys()
+        return {field.stored_name for field, _ in self._fields} <= record_fields.fields_in(
+            value
+        ).keys()
 
     def lower_inner_records(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
         """Lower only those fields of a stand-in that hold records, which may be stand-ins too."""
-        entries = records.fields_in(value)
+        entries = record_fields.fields_in(value)
         for field, codec in self._fields:
             has_records = any(hasattr(inner, "stored_names") for inner in codec.walk(set()))
             if has_records and field.stored_name in entries:
@@ -135,7 +138,7 @@ class StandIns:
 
     def without_undeclared(self, value: Any, given: type, purpose: Purpose) -> dict[Any, Any]:
         """Return a stand-in's entries, without those that are no fields of ours and may be lost."""
-        entries = records.fields_in(value)
+        entries = record_fields.fields_in(value)
         declared = {TAG, *self.tag, *(field.stored_name for field, _ in self._fields)}
         if purpose.is_exact:
             self._check_unused(given, entries.keys() - declared, purpose)

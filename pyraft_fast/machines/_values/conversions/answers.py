@@ -20,9 +20,8 @@ from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast._store.copies import Unshared
 from pyraft_fast._store.rules import WHOLE_VALUES
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.conversions.words import WordConversions
-from pyraft_fast.machines._values.iterators import drained
+from pyraft_fast.machines._values.data import plain
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.purpose import (
     ENCODE,
@@ -34,6 +33,7 @@ from pyraft_fast.machines._values.purpose import (
     SHOW,
     Purpose,
 )
+from pyraft_fast.machines._values.records.iterators import drained
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import Encoded, unpack_plain
 from pyraft_fast.protocol.replies import Boolean, as_data

@@ -4,8 +4,8 @@ from typing import Any
 
 from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.machines._values.codecs.base import Codec
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.messages import title_of
-from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.machines._values.traits import Traits
 

@@ -17,11 +17,11 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import escape_null, unescape_null
 from pyraft_fast.machines._values.conversions.answers import AnswerConversions
-from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.data import plain
 from pyraft_fast.machines._values.purpose import ARGUMENT, KEY, STORE
+from pyraft_fast.machines._values.special_codecs.members import Members
 
 JSON_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*"')
 

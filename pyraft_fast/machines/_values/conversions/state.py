@@ -19,11 +19,11 @@ from pyraft_fast._base.limits import MIB
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast._store.rules import EXACT_TYPES
-from pyraft_fast.machines._values import losses, standard_values
+from pyraft_fast.machines._values import losses
 from pyraft_fast.machines._values.conversions.base import BaseConversions, may_name_zone
-from pyraft_fast.machines._values.enum_fallbacks import merge_changes
-from pyraft_fast.machines._values.iterators import drained
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data import standard_values
+from pyraft_fast.machines._values.data.enum_fallbacks import merge_changes
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
     ENCODE,
     KEEP,
@@ -33,7 +33,8 @@ from pyraft_fast.machines._values.purpose import (
     LEGACY_STORE_LIMITED,
     Purpose,
 )
-from pyraft_fast.machines._values.two_formats import EXACT
+from pyraft_fast.machines._values.records.iterators import drained
+from pyraft_fast.machines._values.special_codecs.two_formats import EXACT
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
 SHALLOW_BYTES_MAX: Final = 500  # too short to be nested deeply, as each container takes a byte

@@ -18,12 +18,12 @@ import msgspec
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast._store.words import natural
-from pyraft_fast.machines._values import losses, plain
+from pyraft_fast.machines._values import losses
 from pyraft_fast.machines._values.conversions.base import may_name_zone
 from pyraft_fast.machines._values.conversions.state import StateConversions
-from pyraft_fast.machines._values.iterators import drained
+from pyraft_fast.machines._values.data import plain
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.messages import UNSENDABLE, WrongArgument, misfit
-from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import (
     ARGUMENT,
     CALL,
@@ -34,6 +34,7 @@ from pyraft_fast.machines._values.purpose import (
     TEXT,
     Purpose,
 )
+from pyraft_fast.machines._values.records.iterators import drained
 from pyraft_fast.protocol._plain import PackedArgument
 
 # Begins a prepared word, which is bytes, and goes on with the argument's msgpack. No client can

@@ -9,8 +9,8 @@ We inspect a type through its codecs, all of which `Codec.walk` yields.
 """
 
 from pyraft_fast.machines._values.codecs import Codec
-from pyraft_fast.machines._values.model_codecs import PydanticCodec
-from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.special_codecs.model_codecs import PydanticCodec
+from pyraft_fast.machines._values.special_codecs.tagged import Tagged
 from pyraft_fast.machines._values.traits.answers import AnswerTraits
 from pyraft_fast.machines._values.traits.keys import KeyTraits
 from pyraft_fast.machines._values.traits.mutability import MutabilityTraits

@@ -14,10 +14,10 @@ from typing import Final
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
-from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.models import is_model
-from pyraft_fast.machines._values.opaque import Opaque
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.pydantic_classes.models import is_model
+from pyraft_fast.machines._values.special_codecs.members import Members
+from pyraft_fast.machines._values.special_codecs.opaque import Opaque
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.traits.contents import TypeContents, has_own_tags
 
 # msgspec's `CustomType` stands for a pseudo-scalar whose data need not be a string.

@@ -6,8 +6,8 @@ The other groups of traits are derived from these lists.
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar
-from pyraft_fast.machines._values.opaque import Opaque
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.special_codecs.opaque import Opaque
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
 
 
 class TypeContents:

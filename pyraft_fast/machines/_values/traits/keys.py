@@ -20,10 +20,10 @@ from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.codecs.maps import needs_null_escape
-from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.opaque import Opaque
-from pyraft_fast.machines._values.plain import to_json
-from pyraft_fast.machines._values.rare_codecs import FrozenMap
+from pyraft_fast.machines._values.data.plain import to_json
+from pyraft_fast.machines._values.special_codecs.members import Members
+from pyraft_fast.machines._values.special_codecs.opaque import Opaque
+from pyraft_fast.machines._values.special_codecs.rare_codecs import FrozenMap
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
 # These opaque types have the same text in every version of Python and pydantic.

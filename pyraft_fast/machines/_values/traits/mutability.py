@@ -18,7 +18,7 @@ The last row excludes the classes that `immutable` lists, such as `Path`.
 from msgspec import UnsetType
 
 from pyraft_fast.machines._values.codecs import Codec
-from pyraft_fast.machines._values.models import missing
+from pyraft_fast.machines._values.pydantic_classes.models import missing
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
 

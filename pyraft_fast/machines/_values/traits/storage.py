@@ -3,9 +3,9 @@
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec
-from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.special_codecs.rare_codecs import Backlink
+from pyraft_fast.machines._values.special_codecs.two_formats import TwoFormats
 from pyraft_fast.machines._values.traits.contents import TypeContents, has_own_tags
-from pyraft_fast.machines._values.two_formats import TwoFormats
 
 
 class StorageTraits(TypeContents):

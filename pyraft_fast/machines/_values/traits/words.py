@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Choice, Codec, Scalar
-from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.special_codecs.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
 BINARY: Final = (msgspec_types.BytesType, msgspec_types.ByteArrayType, msgspec_types.MemoryViewType)

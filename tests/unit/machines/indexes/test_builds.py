@@ -16,8 +16,8 @@ import pytest
 from pyraft_fast import Index, Machine, Table, Timers, write
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast.errors import Duplicate
-from pyraft_fast.machines._versions.conversion import TableConverter
-from pyraft_fast.machines._versions.evidence import Inspection
+from pyraft_fast.machines._versions.comparing.evidence import Inspection
+from pyraft_fast.machines._versions.serving.conversion import TableConverter
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine
 

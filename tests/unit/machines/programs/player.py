@@ -29,7 +29,7 @@ from unittest import mock
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.errors import CommandError, Duplicate, RaftException
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.plain import replace_scalars
+from pyraft_fast.machines._values.data.plain import replace_scalars
 from pyraft_fast.testing import Cluster
 from pyraft_fast.testing._programs import ProgramCode
 from tests.unit.machines.programs.kinds import NEW, OLD, PLAIN

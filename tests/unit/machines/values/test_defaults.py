@@ -14,8 +14,8 @@ from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast._legacy.machines.factories import varies
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._feed.frozen import FrozenItems
-from pyraft_fast.machines._versions.completion import fills
-from pyraft_fast.machines._versions.steps import step_words
+from pyraft_fast.machines._versions.serving.completion import fills
+from pyraft_fast.machines._versions.serving.steps import step_words
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, release

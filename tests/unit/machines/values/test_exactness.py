@@ -22,7 +22,7 @@ from typing_extensions import TypedDict
 
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from tests.unit.machines.values.ways import answered, form_of, model, sent, stored
 
 WAYS = stored, sent, answered

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.arguments import ArgumentIntake
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.lookup import Lookup

@@ -15,7 +15,7 @@ from pydantic import BaseModel, ConfigDict, create_model
 from pyraft_fast import Index, Timers, write
 from pyraft_fast._store.results import store_change
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine

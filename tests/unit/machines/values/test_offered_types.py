@@ -12,7 +12,7 @@ import pydantic
 import pytest
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines._values import known_types
+from pyraft_fast.machines._values.annotations import known_types
 from tests.support.samples import IS_LONG
 from tests.unit.machines.bench import Base, Bench, machine
 from tests.unit.machines.values import offered

@@ -10,7 +10,7 @@ from msgspec import DecodeError
 
 from pyraft_fast import Index
 from pyraft_fast.machines._values.conversions.state import noting
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.purpose import STORE
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import pack_plain, pack_words, unpack_plain, unpack_words

@@ -13,7 +13,7 @@ from typing_extensions import TypedDict
 
 from pyraft_fast import write
 from pyraft_fast._store.rules import OWN_CODECS
-from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._values.data.plain import decode
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 

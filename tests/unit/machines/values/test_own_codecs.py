@@ -20,9 +20,9 @@ from pyraft_fast import Stored, converts
 from pyraft_fast._store.rules import OWN_CODECS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._refusal import refusal_of_machines
-from pyraft_fast.machines._values import models
-from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._versions.losses import differences
+from pyraft_fast.machines._values.data.plain import decode
+from pyraft_fast.machines._values.pydantic_classes import models
+from pyraft_fast.machines._versions.schemas.losses import differences
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.specimens import Mixed, Open, Payment, Refund
 from tests.unit.machines.values.ways import answered, form_of, model, sent, stored

@@ -15,8 +15,8 @@ from uuid import UUID
 import pytest
 from pydantic import BaseModel
 
-from pyraft_fast.machines._versions.labels import labels
-from pyraft_fast.machines._versions.schema import describe
+from pyraft_fast.machines._versions.schemas.labels import labels
+from pyraft_fast.machines._versions.schemas.schema import describe
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.specimens import SPECIMENS, Comment, Mixed, Rate
 from tests.unit.machines.values.ways import answered, form_of, replaying, sent

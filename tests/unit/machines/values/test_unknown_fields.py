@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values import unknown_fields
-from pyraft_fast.machines._values.unknown_fields import FROM_EQUAL, FROM_KEY, LOST
+from pyraft_fast.machines._values.class_changes import unknown_fields
+from pyraft_fast.machines._values.class_changes.unknown_fields import FROM_EQUAL, FROM_KEY, LOST
 from tests.unit.machines.bench import Bench, machine
 
 Old = make_dataclass("Plan", [("name", str)])

@@ -8,7 +8,7 @@ from pydantic import create_model
 
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast.machines._values.arguments import ArgumentIntake
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.value_type import ValueType
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyraft_fast import Stored, read, write
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.data.plain import decode, encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine

@@ -10,8 +10,8 @@ from pyraft_fast import Timers, converts, write
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import EPOCH
 from pyraft_fast.machines._classes.timers import Timer
-from pyraft_fast.machines._versions.compatibility import timer_losses
-from pyraft_fast.machines._versions.recording import with_new_members
+from pyraft_fast.machines._versions.comparing.compatibility import timer_losses
+from pyraft_fast.machines._versions.jobs.recording import with_new_members
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release
 

@@ -10,8 +10,8 @@ import pytest
 from pyraft_fast import Stored, Timer, Timers, converts, read, write
 from pyraft_fast._store.agreement import Agreement
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._versions.driver import MigrationDriver
-from pyraft_fast.machines._versions.local import LocalContext, LocalHost
+from pyraft_fast.machines._versions.jobs.driver import MigrationDriver
+from pyraft_fast.machines._versions.jobs.local import LocalContext, LocalHost
 from tests.unit.machines.bench import Base, Bench, machine
 from tests.unit.machines.releases import account, holding, release, renamed
 

@@ -2,10 +2,10 @@
 
 from pyraft_fast import converts
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.migration import Migration
-from pyraft_fast.machines._versions.recording import record
-from pyraft_fast.machines._versions.steps import step_words
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.jobs.recording import record
+from pyraft_fast.machines._versions.migrating.migration import Migration
+from pyraft_fast.machines._versions.serving.steps import step_words
 from tests.unit.machines.bench import Base, Bench
 
 

@@ -8,7 +8,7 @@ import pytest
 from pyraft_fast import Stored
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._versions.local import LocalContext
+from pyraft_fast.machines._versions.jobs.local import LocalContext
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import holding
 

@@ -10,8 +10,8 @@ from pyraft_fast import Index, converts, read, write
 from pyraft_fast._store.results import store_change
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._versions import evidence
-from pyraft_fast.machines._versions.local import LocalHost
+from pyraft_fast.machines._versions.comparing import evidence
+from pyraft_fast.machines._versions.jobs.local import LocalHost
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release
 

@@ -16,11 +16,11 @@ from pyraft_fast import Index, Machine, Stored, Timer, Timers, converts, read, w
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.arguments import ArgumentIntake
-from pyraft_fast.machines._values.rewriting import without_dropped
+from pyraft_fast.machines._values.class_changes.rewriting import without_dropped
+from pyraft_fast.machines._values.class_changes.walk import records_in
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import records_in
-from pyraft_fast.machines._versions.evolution import Evolution
-from pyraft_fast.machines._versions.schema import describe, record_fields
+from pyraft_fast.machines._versions.schemas.evolution import Evolution
+from pyraft_fast.machines._versions.schemas.schema import describe, record_fields
 from pyraft_fast.testing import Cluster
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench, machine

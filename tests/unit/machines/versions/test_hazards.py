@@ -11,11 +11,11 @@ import pytest
 from pyraft_fast import Index, Table, converts
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._changes import state_of
-from pyraft_fast.machines._versions.catalog import CatalogEntry
-from pyraft_fast.machines._versions.conversion import END
-from pyraft_fast.machines._versions.driver import MigrationDriver
-from pyraft_fast.machines._versions.job_context import JobContext
-from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
+from pyraft_fast.machines._versions.jobs.driver import MigrationDriver
+from pyraft_fast.machines._versions.jobs.job_context import JobContext
+from pyraft_fast.machines._versions.migrating.migration import Migration
+from pyraft_fast.machines._versions.serving.conversion import END
 from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text

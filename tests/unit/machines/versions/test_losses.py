@@ -7,8 +7,8 @@ import pytest
 from pyraft_fast import converts
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.errors import CommandError, RaftException
-from pyraft_fast.machines._versions import migration
-from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
+from pyraft_fast.machines._versions.migrating import migration
+from pyraft_fast.machines._versions.serving.default_writer import DEFAULTS_STEP
 from tests.unit.machines.migrations import step, text
 from tests.unit.machines.releases import holding, release
 

@@ -16,7 +16,7 @@ from pydantic.dataclasses import dataclass as validated
 from pyraft_fast import Index, Machine, Stored, Table, Timer, Timers, converts, read, write
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.machines._values.data.plain import encode
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine

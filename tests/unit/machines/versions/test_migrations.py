@@ -14,7 +14,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._reading import waiting_read
-from pyraft_fast.machines._versions.conversion import END
+from pyraft_fast.machines._versions.serving.conversion import END
 from pyraft_fast.ready import TypedJob, TypedQueue
 from pyraft_fast.testing import Cluster
 from tests.support.manual import blocks

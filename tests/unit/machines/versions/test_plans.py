@@ -12,8 +12,8 @@ import pytest
 from pyraft_fast import Leases, Stored, converts, read, write
 from pyraft_fast._store import ttl_pause
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._versions.forked import ForkedJob
-from pyraft_fast.machines._versions.local import LocalHost
+from pyraft_fast.machines._versions.jobs.forked import ForkedJob
+from pyraft_fast.machines._versions.jobs.local import LocalHost
 from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine

@@ -9,7 +9,7 @@ from msgspec import defstruct
 from pyraft_fast import Stored, read, write
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._versions import field_verdicts
+from pyraft_fast.machines._versions.planning import field_verdicts
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Base, Bench, machine

@@ -14,8 +14,8 @@ from pyraft_fast import Machine, Stored, Timers, converts, read, write
 from pyraft_fast._store.agreement import LEVEL, MACHINES
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._values.plain import encode
-from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._values.data.plain import encode
+from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry
 from pyraft_fast.ready import Locks, TypedQueue
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Base, Bench, machine

@@ -9,7 +9,8 @@ import pytest
 from pyraft_fast import Index
 from pyraft_fast._server.upgrades.negotiator import Negotiator
 from pyraft_fast._server.upgrades.versions import Versions
-from pyraft_fast.machines._versions import plan, recording
+from pyraft_fast.machines._versions.jobs import recording
+from pyraft_fast.machines._versions.planning import plan
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.server.lone_versions import versions_of
 
