@@ -34,7 +34,7 @@ ERRORS: Final = (
     "TOOLATE",
     "DUPLICATE",
     "ERR shelf.boxes",  # a repair is refused
-    "ERR this needs release 0.13",  # `Config.forget_removed`
+    "ERR the cluster's upgrade is not finished",  # a repair, or `Config.forget_removed`
     "ERR office.claim cannot index",
     "WRONGPASS",
     "NOPERM",

@@ -17,6 +17,7 @@ import msgspec
 
 from pyraft_fast._base.serialization import packb
 from pyraft_fast._output.redaction import MASK
+from pyraft_fast._store.agreement import UNFINISHED_UPGRADE
 from pyraft_fast._store.timer_holds import with_clock_reset
 from pyraft_fast._store.words import Words, arity_error, text
 from pyraft_fast.errors import CommandError, TryAgain
@@ -72,7 +73,7 @@ class RepairedField:
 
     def __init__(self, machine: Machine, attribute: str) -> None:
         if not machine._work.rules.has_repairs:
-            raise CommandError("the log's level has no repairs")
+            raise CommandError(UNFINISHED_UPGRADE)
         shape = shape_of(type(machine))
         assigned = shape.implicit.keys() & machine._fields.data.keys()
         names = (*shape.fields, *sorted(assigned), *shape.tables)
