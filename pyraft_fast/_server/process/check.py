@@ -16,10 +16,10 @@ from pyraft_fast._commands.acl.users import users_of
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import check_closed
-from pyraft_fast._server.process.restore import check_backup, has_data, has_log
+from pyraft_fast._server.process.restore import check_backup, has_data
 from pyraft_fast._server.process.startup import config_warnings
 from pyraft_fast._storage import names
-from pyraft_fast._storage.pyraft_files import pyraft_refusal
+from pyraft_fast._storage.pyraft_files import files_of, pyraft_refusal
 from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ConfigError, printable
@@ -64,13 +64,15 @@ def report(
 
 
 def _old_levels(settings: Settings) -> Iterator[str]:
-    """Name each group whose log is only replayed. The endings of its segments show that."""
+    """Name each group whose log is only replayed. The endings of its segments show that.
+
+    The node may be running, so we open none of them. pyraft's own logs have such names too.
+    """
     top = Path(settings.folder)
     for folder in filter(Path.is_dir, [top, *sorted(top.glob("group-*"))]):
-        if not has_log(str(folder), settings.nid):
-            continue
-        segments = names.segments(os.listdir(folder), settings.nid)
-        if names.ending_of(segment.name for segment in segments) == names.LOG:
+        ours = {*os.listdir(folder)}.difference(files_of(str(folder), settings.nid))
+        segments = [segment.name for segment in names.segments([*ours], settings.nid)]
+        if segments and names.ending_of(segments) == names.LOG:
             yield (
                 f"the log in {folder} is below level {LEVEL_MIN}. To upgrade node by node, first "
                 "send RAFT.UPGRADE to that group. Otherwise stop all nodes, and start them with "
