@@ -73,7 +73,8 @@ class CallerState:
         if not slot:
             return False
 
-        setters = [*self._setters(slot)]
+        local = self._local_of(module, node)
+        setters = [*self._setters(slot, local)]
         own = [place for place in setters if self._is_reached(*place)]
         if any(not _is_fallback(*place) for place in own):
             return False
@@ -109,17 +110,29 @@ class CallerState:
                 return any(one in THREAD_FUNCTIONS for one in meanings)
         return False
 
-    def _setters(self, slot: str) -> Iterator[Place]:
-        """The places in the whole program that give a slot a value."""
+    def _local_of(self, module: SourceModule, node: ast.AST) -> object:
+        """The object whose slot an expression reads or sets, or None if that is not known."""
+        match node:
+            case ast.Attribute(holder) | ast.Call(ast.Name(), [holder, *_]):
+                objects = self._lasting.objects(module, holder)
+                return next((one for one in objects if one is not None), None)
+        return None
+
+    def _setters(self, slot: str, local: object) -> Iterator[Place]:
+        """The places in the whole program that give a slot a value, except in other locals."""
+        classes = {kind.__name__ for kind in type(local).__mro__}
         for module in self._names.imported:
             if slot not in module.text:
                 continue
             for node in module.parents:
                 if _is_setting(node) and self._slot(module, node) == slot:
-                    yield module, node
+                    other = self._local_of(module, node)
+                    if local is None or other is None or other is local:
+                        yield module, node
             for (scope, name), bindings in module.bindings.items():
                 bases = self._names.lineage(module, scope) if name == slot else []
-                if any(base in LOCALS for base in bases):
+                is_its_class = local is None or getattr(scope, "name", "") in classes
+                if is_its_class and any(base in LOCALS for base in bases):
                     yield module, bindings[0]
 
     def _is_reached(self, module: SourceModule, node: ast.AST) -> bool:

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise, starmap
 from typing import Final
 
-from pyraft_fast._commands.sources.fields import factories_left_to
+from pyraft_fast._commands.sources.fields import fields_left_to
 from pyraft_fast._commands.sources.modules import FUNCTIONS, Place, SourceModule, Variable
 from pyraft_fast._commands.sources.names import Names
 
@@ -250,17 +250,12 @@ class Reached:
         kinds = self.own_classes(module, node)
         return [one for kind in kinds for one in self._members(kind, node.attr, after=around)]
 
-    def default_factories(
-        self, module: SourceModule, call: ast.Call
-    ) -> Iterator[tuple[Place, ast.expr]]:
-        """The fields such as `id: UUID = field(default_factory=uuid4)` that a call leaves out.
-
-        Each comes with its factory.
-        """
+    def fields_left_out(self, module: SourceModule, call: ast.Call) -> Iterator[Place]:
+        """The fields such as `id: UUID = field(default_factory=uuid4)` that a call leaves out."""
         whole = self.whole_call(module, call)
         for meaning in () if is_spread(whole) else self.meanings(module, call.func):
             if not isinstance(meaning, str):
-                yield from factories_left_to([*self.lineage(meaning)], whole)
+                yield from fields_left_to([*self.lineage(meaning)], whole)
 
     def is_class_attribute(self, module: SourceModule, node: ast.Attribute) -> bool:
         """Whether `self.name` is one such as `carts = {}` in the class, which all objects share."""

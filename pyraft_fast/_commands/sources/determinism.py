@@ -15,6 +15,7 @@ from pyraft_fast._commands.declarations import Source, as_written
 from pyraft_fast._commands.sources.aliases import Aliases
 from pyraft_fast._commands.sources.calls import CALLABLES, Reached
 from pyraft_fast._commands.sources.exact_types import exact_type_tests
+from pyraft_fast._commands.sources.fields import factories_in
 from pyraft_fast._commands.sources.flow import Flow
 from pyraft_fast._commands.sources.handlers import code_of, names_for
 from pyraft_fast._commands.sources.leftovers import Leftovers
@@ -232,7 +233,8 @@ class _Search:
 
     def _draws(self, module: SourceModule, call: ast.Call) -> Iterator[tuple[Mistake, Place]]:
         """The values that a call takes from the clock or from chance, and where it says so."""
-        for field, factory in self._reached.default_factories(module, call):
+        fields = self._reached.fields_left_out(module, call)
+        for field, factory in ((one, it) for one in fields for it in factories_in(one[1])):
             for mistake in self._mistakes_of_factory(field[0], factory):
                 yield mistake, field
         for mistake in _mistakes_of_call(self._reached, module, call):

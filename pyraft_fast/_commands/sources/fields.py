@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pyraft_fast._commands.sources.modules import Place
 
 
-def factories_left_to(lineage: list[Place], call: ast.Call) -> Iterator[tuple[Place, ast.expr]]:
-    """Yield each such field with its factory. `lineage` has the class and then its bases."""
+def fields_left_to(lineage: list[Place], call: ast.Call) -> Iterator[Place]:
+    """Yield the fields that a call leaves out. `lineage` has the class and then its bases."""
     fields: dict[str, tuple[Place, bool]] = {}  # with whether each takes a positional argument
     for module, kind in reversed(lineage):
         if (kind, "__init__") in module.bindings:  # it may pass anything on
@@ -25,12 +25,10 @@ def factories_left_to(lineage: list[Place], call: ast.Call) -> Iterator[tuple[Pl
 
     given = [name for name, (_, is_positional) in fields.items() if is_positional][: len(call.args)]
     given += [str(keyword.arg) for keyword in call.keywords]
-    for name, (place, _) in fields.items():
-        if name not in given:
-            yield from ((place, factory) for factory in _factories_in(place[1]))
+    yield from (place for name, (place, _) in fields.items() if name not in given)
 
 
-def _factories_in(field: ast.AST) -> Iterator[ast.expr]:
+def factories_in(field: ast.AST) -> Iterator[ast.expr]:
     """pydantic also takes a factory inside `Annotated`, and attrs one inside `Factory`."""
     for node in ast.walk(field):
         match node:
@@ -38,6 +36,17 @@ def _factories_in(field: ast.AST) -> Iterator[ast.expr]:
                 yield factory
             case ast.Call(ast.Name("Factory") | ast.Attribute(_, "Factory"), [factory, *_]):
                 yield factory
+
+
+def default_methods(field: Place) -> Iterator[Place]:
+    """The methods that attrs takes as a field's factory, such as one with `@id.default`."""
+    module, node = field
+    for method in ast.iter_child_nodes(module.parents[node]):
+        for decorator in getattr(method, "decorator_list", ()):
+            match decorator, node:
+                case ast.Attribute(ast.Name(name), "default"), ast.AnnAssign(ast.Name(own)):
+                    if name == own:
+                        yield module, method
 
 
 def _says(call: ast.AST | None, option: str, value: bool) -> bool:

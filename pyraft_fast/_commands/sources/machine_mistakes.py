@@ -17,10 +17,10 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.sources.caller_state import CallerState
-from pyraft_fast._commands.sources.calls import ALIASES_MAX, CALLABLES, Reached, is_spread
+from pyraft_fast._commands.sources.calls import ALIASES_MAX, CALLABLES, Meaning, Reached, is_spread
 from pyraft_fast._commands.sources.counters import Counters
 from pyraft_fast._commands.sources.determinism import Mistake, described
-from pyraft_fast._commands.sources.fields import factories_left_to
+from pyraft_fast._commands.sources.fields import default_methods, factories_in, fields_left_to
 from pyraft_fast._commands.sources.handlers import code_of, names_for
 from pyraft_fast._commands.sources.lasting import LastingObjects
 from pyraft_fast._commands.sources.machine_flow import MachineFlow
@@ -145,12 +145,12 @@ class _Search:
         self, module: SourceModule, call: ast.Call
     ) -> Iterator[tuple[Mistake, Place]]:
         """The mistakes in the factories that a call may run."""
-        yield from self._mistakes_of_factories(self._reached.default_factories(module, call))
+        yield from self._mistakes_of_factories(self._reached.fields_left_out(module, call))
         if is_spread(call) or getattr(call.func, "id", "") == "cls":
             named = ast.Call(call.func, [] if is_spread(call) else call.args, call.keywords)
             for kind in self._reached.classes_of(module, call.func):
                 lineage = [*self._reached.lineage(kind)]
-                yield from self._mistakes_of_factories(factories_left_to(lineage, named))
+                yield from self._mistakes_of_factories(fields_left_to(lineage, named))
         yield from self._mistakes_of_conversion(module, call)
 
     def _mistakes_of_conversion(
@@ -181,21 +181,33 @@ class _Search:
         """The mistakes in all the factories of a record's class."""
         for place in code_of(self._names, kind)[1]:
             lineage = [*self._reached.lineage(place)]
-            yield from self._mistakes_of_factories(factories_left_to(lineage, ALL_LEFT_OUT))
+            yield from self._mistakes_of_factories(fields_left_to(lineage, ALL_LEFT_OUT))
 
-    def _mistakes_of_factories(
-        self, factories: Iterable[tuple[Place, ast.expr]]
-    ) -> Iterator[tuple[Mistake, Place]]:
-        for field, factory in factories:
-            if mistake := self._mistake_of_call(field[0], factory, []):
-                yield mistake, field
-            if self._depth >= FACTORIES_MAX:
-                continue
-            for meaning in self._reached.meanings(field[0], factory):
+    def _mistakes_of_factories(self, fields: Iterable[Place]) -> Iterator[tuple[Mistake, Place]]:
+        for field in fields:
+            meanings: list[Meaning] = [*default_methods(field)]
+            for module, declaration in self._declarations(field):
+                for factory in factories_in(declaration):
+                    if mistake := self._mistake_of_call(module, factory, []):
+                        yield mistake, field
+                    meanings += self._reached.meanings(module, factory)
+            for meaning in meanings if self._depth < FACTORIES_MAX else ():
                 if not isinstance(meaning, str) and isinstance(meaning[1], CALLABLES):
                     reached = Reached(self._names, [meaning], [])
                     search = _Search(self._names, self._code, reached, self._depth + 1)
                     yield from ((mistake, field) for mistake, _ in search.mistakes())
+
+    def _declarations(self, field: Place) -> Iterator[Place]:
+        """A field, with the alias in `id: AutoId` or the helper in `id: int = auto_id()`."""
+        yield field
+        module, node = field
+        match node:
+            case ast.AnnAssign(_, annotation, value):
+                yield from self._reached.values(module, annotation)
+                if isinstance(value, ast.Call):
+                    for helper in self._reached.meanings(module, value.func):
+                        if not isinstance(helper, str) and isinstance(helper[1], CALLABLES):
+                            yield helper
 
     # Variables that count
 

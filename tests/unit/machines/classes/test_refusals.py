@@ -297,6 +297,27 @@ def test_code_that_resembles_a_mistake_is_allowed(load, body):
     assert refusal_of_machines([load(body)]) == ""
 
 
+TWO_LOCALS = """
+WEB, WORK = threading.local(), threading.local()
+def begin_request():
+    WEB.parser = object()
+def parser():
+    if not hasattr({0}, "parser"):
+        {0}.parser = object()
+    return {0}.parser
+"""
+
+
+@pytest.mark.parametrize(("local", "is_refused"), [("WEB", True), ("WORK", False)])
+def test_a_cache_for_each_thread_may_share_a_name_with_another_local(load, local, is_refused):
+    shop = load("return str(parser())", record=TWO_LOCALS.format(local))
+    assert (THREAD in refusal_of_machines([shop])) == is_refused
+
+
+def test_the_default_of_another_local_excuses_no_read(load):
+    assert THREAD in refusal_of_machines([load("return LOCAL.size")])
+
+
 TICKET = "@dataclass\nclass Ticket:\n    id: int = field(default_factory={})"
 COUNTING = [
     *map(
@@ -321,6 +342,12 @@ COUNTING = [
     "class Ticket(msgspec.Struct):\n    id: int = msgspec.field(default_factory=next_id)",
     "class Ticket(pydantic.BaseModel):\n"
     "    id: Annotated[int, pydantic.Field(default_factory=next_id)]",
+    "def auto():\n    return field(default_factory=next_id)\n"
+    "@dataclass\nclass Ticket:\n    id: int = auto()",
+    "@attrs.define\nclass Ticket:\n    id: int = attrs.field()\n"
+    "    @id.default\n    def _id(self):\n        return next_id()",
+    "Id = Annotated[int, pydantic.Field(default_factory=next_id)]\n"
+    "class Ticket(pydantic.BaseModel):\n    id: Id",
 ]
 
 
