@@ -9,7 +9,7 @@ from functools import partial
 
 from pyraft_fast._store.timer_holds import TIMER_FIELDS
 from pyraft_fast.machines._versions.catalog.catalog import CatalogEntry, call_key, checksum
-from pyraft_fast.machines._versions.releases.command_schemas import argument_losses
+from pyraft_fast.machines._versions.releases.command_schemas import argument_losses, untyped_records
 from pyraft_fast.machines._versions.releases.options import layout_losses, recorded_options
 from pyraft_fast.machines._versions.releases.release import Release
 from pyraft_fast.machines._versions.schemas.annotation_advice import Stated, stated_in
@@ -148,13 +148,16 @@ def _rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> lis
 
 
 def call_losses(release: Release, command: str, entry: CatalogEntry) -> list[Loss]:
-    """An enum member that callers of the stored class send by another number, if there is one."""
+    """The first enum member or record that would be misread between two classes' callers."""
     old = numbered(entry.calls.get(command, {}))
     losses = label_losses(entry, command, old, release.description.calls.get(command, {}), "sent")
     recorded = entry.history and entry.history.commands.get(command)
     declared = release.current.commands.get(command)
     if recorded and declared and entry.has_options:
         losses += possible_shifts(command, recorded.answer_labels, declared.answer_labels)
+        before = recorded_options(entry, call_key(command), {})
+        after = release.current.options.get(call_key(command), {})
+        losses += untyped_records(command, recorded, declared, before, after)
     return losses[:1]
 
 

@@ -9,6 +9,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.pydantic_classes.models import is_validated
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.catalog.history import CommandSchema
 from pyraft_fast.machines._versions.schemas.annotation_advice import (
@@ -18,7 +20,7 @@ from pyraft_fast.machines._versions.schemas.annotation_advice import (
     stated_in,
 )
 from pyraft_fast.machines._versions.schemas.evolution import Evolution
-from pyraft_fast.machines._versions.schemas.labels import labels, numbered, relabelings
+from pyraft_fast.machines._versions.schemas.labels import Labels, labels, numbered, relabelings
 from pyraft_fast.machines._versions.schemas.losses import Cause, Loss
 from pyraft_fast.machines._versions.schemas.schema import (
     Type,
@@ -29,6 +31,7 @@ from pyraft_fast.machines._versions.schemas.schema import (
 
 NUMBERS: Final = {"int", "float"}
 TIMES: Final = {"datetime", "timedelta"}  # which take a number for seconds
+WITH_GIVEN: Final = ": argument {} with its given fields"  # this text is stored
 
 
 def command_schema(method: Method) -> CommandSchema:
@@ -77,6 +80,52 @@ def argument_losses(
             yield Loss(Cause.RENAMED, command, problem, f"If it means the same, declare `{line}`")
         problem = f"{command} takes another type for {name}"
         yield from _type_losses(problem, name, before, after, parameter.form)
+
+
+def untyped_records(
+    command: str, old: CommandSchema, new: CommandSchema, old_places: Labels, new_places: Labels
+) -> Iterator[Loss]:
+    """Yield a loss for each argument that one class sends with GIVEN, and one takes as a dict.
+
+    The dict would get that as a key. The places are the command's options, with `given_places`.
+    """
+    pairs = zip(old.parameters, new.parameters, strict=False)
+    for at, ((_, before), (name, after)) in enumerate(pairs, 1):
+        place = WITH_GIVEN.format(at)
+        if (place in old_places and _takes_as_dict(after, before)) or (
+            place in new_places and _takes_as_dict(before, after)
+        ):
+            problem = f"{command} changes {name} between a record and a dict"
+            yield Loss(Cause.REINTERPRETED, command, problem)
+
+
+def given_places(method: Method) -> Labels:
+    """The arguments whose records may have GIVEN, which a schema does not show."""
+    return {
+        WITH_GIVEN.format(at): {}
+        for at, form in enumerate(method.forms, 1)
+        if any(map(_may_send_given, form.traits.records))
+    }
+
+
+def _may_send_given(codec: RecordCodec) -> bool:
+    has_optional_keys = issubclass(codec.cls, dict) and not all(
+        field.is_required for field, _ in codec.fields
+    )
+    return has_optional_keys or is_validated(codec.cls)
+
+
+def _takes_as_dict(receiver: Type, sender: Type) -> bool:
+    def record_paths(described: Type) -> set[str]:
+        paths = alternatives_by_path("", described)
+        return {path for path in paths if any(name.startswith("record") for name in paths[path])}
+
+    taken = alternatives_by_path("", receiver)
+    return any(
+        ("dict" in taken[path] and sent == path) or ("Any" in taken[path] and sent.startswith(path))
+        for sent in record_paths(sender) - record_paths(receiver)
+        for path in taken
+    )
 
 
 def answer_losses(

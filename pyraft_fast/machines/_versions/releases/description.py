@@ -18,7 +18,7 @@ from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.traits.contents import holds_secret, is_secret
 from pyraft_fast.machines._versions.catalog import catalog
 from pyraft_fast.machines._versions.catalog.history import CommandSchema, Display, Mark
-from pyraft_fast.machines._versions.releases.command_schemas import command_schema
+from pyraft_fast.machines._versions.releases.command_schemas import command_schema, given_places
 from pyraft_fast.machines._versions.releases.first_defaults import constant_defaults
 from pyraft_fast.machines._versions.releases.options import TAG_FIRST, options_in
 from pyraft_fast.machines._versions.schemas.labels import Labels, labels, labels_of
@@ -105,6 +105,7 @@ class Description:
             places = options_in(method.answer.codec, ": its answer")
             for at, form in enumerate(method.forms, 1):
                 places |= options_in(form.codec, f": argument {at}")
+            places |= given_places(method)
             found[catalog.call_key(name)] = {
                 path: {TAG_FIRST: own[TAG_FIRST]} if TAG_FIRST in own else {}
                 for path, own in places.items()

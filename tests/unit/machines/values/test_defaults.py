@@ -321,7 +321,8 @@ def test_an_enum_that_is_renumbered_without_a_version_is_refused() -> None:
 
 
 def test_members_of_an_enum_may_be_renamed_and_appended() -> None:
-    run = release(paid(), {"t": dict[str, list[Enum("State", "NEW SETTLED CANCELLED")]]})
+    members = {"NEW": 1, "SETTLED": 2, "CANCELLED": 3, "PAID": 2}
+    run = release(paid(), {"t": dict[str, list[Enum("State", members)]]})
     assert run.migrate()(lambda m: m.t["a"][0].name) == "SETTLED"
 
 

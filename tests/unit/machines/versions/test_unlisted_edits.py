@@ -8,7 +8,7 @@ from importlib import import_module
 from ipaddress import IPv4Address
 from itertools import count
 from pathlib import PurePosixPath
-from typing import Annotated
+from typing import Annotated, Any, TypedDict
 from uuid import UUID, uuid4
 
 import msgspec
@@ -381,3 +381,37 @@ def test_a_possible_insertion_is_refused_in_a_call_too(made):
     before = Bench(made("A B")).migrate()
     before(lambda m: setattr(m, "n", 1))
     assert "would read B as X" in refusal_of(Bench(made("A X C"), before=before))
+
+
+# Records that become dicts
+
+
+def taking(kind):
+    def put(self, data): ...
+
+    put.__annotations__ = {"data": kind, "return": None}
+    return machine({"n": int}, {"n": 0, "put": write(put)})
+
+
+class Patch(TypedDict, total=False):
+    cents: int
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_refused"),
+    [
+        (Patch, dict[str, int], True),
+        (dict[str, Any], create_model("Account", cents=int), True),
+        (list[Patch], Any, True),
+        (dict[str, Any], account(), False),
+        (dict[str, Patch], dict[str, Patch | None], False),
+    ],
+)
+def test_a_dict_parameter_never_gets_the_marks_of_a_record(old, new, is_refused):
+    before = Bench(taking(old)).migrate()
+    before(lambda m: setattr(m, "n", 1))
+    after = Bench(taking(new), before=before)
+    if is_refused:
+        assert "changes data between a record and a dict" in refusal_of(after)
+    else:
+        Bench(taking(old), before=after.migrate()).migrate()
