@@ -43,7 +43,7 @@ def has_custom_output(cls: Any) -> bool:
 
 def ignores_extras(cls: Any) -> bool:
     """Whether a class asks for undeclared keys to be left out, as pydantic's do by default."""
-    config = config_of(cls) if models.is_validated(cls) else {}
+    config = config_of(cls)
     default = "ignore" if models.is_validated(cls) else "forbid"
     return (config.get("extra") or default) == "ignore"
 
