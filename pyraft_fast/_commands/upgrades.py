@@ -66,11 +66,24 @@ class MigratingNode(Protocol):
     def log_error(self, msg: str) -> None: ...
 
 
+class MigrationLoop(Protocol):
+    """The parts of the serving thread's event loop that migrations use."""
+
+    def time(self) -> float: ...
+    def call_soon(self, callback: Callable[..., object], /, *args: Any) -> object: ...
+    def call_later(
+        self, seconds: float, callback: Callable[..., object], /, *args: Any
+    ) -> asyncio.TimerHandle: ...
+
+
 class MigrationHost(Protocol):
     """The interface through which migrations use the serving side."""
 
-    loop: asyncio.AbstractEventLoop
     folder: str
+
+    @property
+    def loop(self) -> MigrationLoop:
+        """The clock and the timers of the leader's jobs."""
 
     @property
     def host(self) -> MigratingNode:

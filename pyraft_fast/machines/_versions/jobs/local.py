@@ -10,7 +10,8 @@ this host lists no nodes, every class counts as shared.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from typing import Any, Final
+from threading import RLock
+from typing import Any, Final, Never
 
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.upgrades import NodeOffers
@@ -76,24 +77,44 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
             raise CommandError(lineage.conflict_details)
 
 
-class LocalHost:
-    """A `MigrationHost` without other nodes. Its clock stands still, and it logs nothing."""
+class StoppedLoop:
+    """A `MigrationLoop` whose clock stands still, so that no step ever counts as lost.
 
-    folder = ""
-
-    def __init__(self) -> None:
-        # It also stands in for the node's logging and for the event loop's clock.
-        self.host: Any = self
-        self.loop: Any = self
-        self.proposed: list[list[Any]] = []
+    It has no timers, since `local_entries` resumes the jobs itself.
+    """
 
     def time(self) -> float:
         return 0.0
 
-    def log_info(self, text: str) -> None:
-        """Log nothing. The caller of `local_entries` gets a failure as an exception."""
+    def call_soon(self, *_: object) -> Never:
+        raise RuntimeError("a local migration has no event loop")
+
+    call_later = call_soon
+
+
+class SilentNode:
+    """A `MigratingNode` that logs nothing. `local_entries` raises the failures instead."""
+
+    nid = ""
+
+    def __init__(self) -> None:
+        self.data_lock = RLock()
+
+    def log_info(self, msg: str) -> None:
+        """Drop the message."""
 
     log_warn = log_error = log_info
+
+
+class LocalHost:
+    """A `MigrationHost` without other nodes, which collects the entries that jobs propose."""
+
+    folder = ""
+
+    def __init__(self) -> None:
+        self.host = SilentNode()
+        self.loop = StoppedLoop()
+        self.proposed: list[list[object]] = []
 
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         return {}

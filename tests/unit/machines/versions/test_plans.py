@@ -13,7 +13,7 @@ from pyraft_fast import Leases, Stored, converts, read, write
 from pyraft_fast._store import ttl_pause
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.jobs.forked import ForkedJob
-from pyraft_fast.machines._versions.jobs.local import LocalHost
+from pyraft_fast.machines._versions.jobs.local import StoppedLoop
 from pyraft_fast.testing import Cluster
 from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine
@@ -213,7 +213,7 @@ def test_a_lease_outlasts_a_migration_that_refuses_its_renewals(monkeypatch, sou
     old = Bench(machine(fields)).migrate()
     old(lambda m: [(m.t.update({id: Visitor(0)}), m.t.expire(id, 1)) for id in range(20)])
     new = release(old, fields, f"{source}\nm.u.update(dict.fromkeys(m.t, 1))")
-    monkeypatch.setattr(LocalHost, "time", lambda _: new.store.now_ms / 1000)
+    monkeypatch.setattr(StoppedLoop, "time", lambda _: new.store.now_ms / 1000)
     began_ms = new.store.now_ms
 
     with using({"migrated_items_max": 1}):
