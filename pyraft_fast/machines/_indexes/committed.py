@@ -130,7 +130,7 @@ class CommittedIndexes(DerivedIndex):
         # A layer shows the changes in flight, as differences from the stored entries, which are
         # about to change. The names in its `unseen` are worked out again before the next query.
         for layer in self._layers:
-            if name in layer.items:
+            if layer.has_item(name):
                 layer.unseen.add(name)
 
         if old is None:

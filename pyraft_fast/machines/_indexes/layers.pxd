@@ -10,9 +10,12 @@ cpdef tuple rest_of(bytes first, bytes end, bint reverse, bytes last)
 
 cdef class Layer:
     cdef public object below, unseen
-    cdef public dict items
+    cdef dict _items
     cdef SortedEntries _hidden, _added
 
+    cpdef bint has_item(self, str name) except -1
+    cdef list entries_before(self, str name)
+    cpdef list entries_after(self, str name)
     cpdef put(self, str name, list before, list after)
     cpdef drop(self, str name)
     cpdef count(self, bytes first, bytes end)

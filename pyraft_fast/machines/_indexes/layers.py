@@ -86,17 +86,31 @@ class Layer:
     def __init__(self, below: EntrySet) -> None:
         self.below = below
         # For each changed item, by name: its entries below, and its entries in this layer.
-        self.items: dict[str, tuple[list[bytes], list[bytes]]] = {}
+        self._items: dict[str, tuple[list[bytes], list[bytes]]] = {}
         # The names whose entries here are out of date. `Indexer.with_in_flight` or
         # `OwnChanges.layer_of`, whichever has made the layer, updates those before a query.
         self.unseen: Any = set()
         self._hidden = SortedEntries()  # all of these are below
         self._added = SortedEntries()  # none of these are
 
+    def has_item(self, name: str) -> bool:
+        """Whether `put` has given an item its entries."""
+        return name in self._items
+
+    def entries_before(self, name: str) -> list[bytes]:
+        """The entries that such an item has below."""
+        before, _ = self._items[name]
+        return before
+
+    def entries_after(self, name: str) -> list[bytes]:
+        """The entries that such an item has in this layer."""
+        _, after = self._items[name]
+        return after
+
     def put(self, name: str, before: list[bytes], after: list[bytes]) -> None:
         """Give an item the entries `after`. `before` are those that it has below."""
         self.drop(name)
-        self.items[name] = before, after
+        self._items[name] = before, after
         if before != after:
             for entry in set(before).difference(after):
                 self._hidden.add(entry)
@@ -105,8 +119,8 @@ class Layer:
 
     def drop(self, name: str) -> None:
         """Let an item have the entries that it has below."""
-        if name in self.items:
-            before, after = self.items.pop(name)
+        if name in self._items:
+            before, after = self._items.pop(name)
             if before != after:
                 for entry in before:
                     self._hidden.discard(entry)

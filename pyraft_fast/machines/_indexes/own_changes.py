@@ -41,18 +41,18 @@ class OwnChanges:
 
     def __init__(self, indexer: Indexer) -> None:
         self._indexer = indexer
-        self._table = table = indexer.table
+        self._table = indexer.table
         self._layers: dict[Entries, OwnLayer] = {}
-        self._changed = {*table.held, *table.changes}  # all items that may differ from below
-        self._unwatched = set(table.held)  # the items whose objects `watch` has yet to be given
-        self.watch = FieldWatch(indexer.watched_fields, table.form.classes)
+        self._changed = self._table.touched_names()  # all items that may differ from below
+        self._unwatched = self._table.held_names()  # `watch` has yet to be given their objects
+        self.watch = FieldWatch(indexer.watched_fields, self._table.form.classes)
 
     def note_fetch(self, name: str, value: Any) -> None:
         """Watch a value that the command has fetched, and can change in place."""
         # The watch forgets a value once its reference count shows that the command has let go of
-        # it. So it must know if the transaction has one more reference, which `fetched_ids` tells.
+        # it. So it must know if the transaction has one more reference.
         # `add` returns True if an earlier object for this item had changed.
-        if self.watch.add(name, value, id(value) in self._table.fetched_ids):
+        if self.watch.add(name, value, self._table.is_listed_as_fetched(value)):
             self._note_stale(name)
 
     def note_change(self, name: str) -> None:
@@ -73,8 +73,8 @@ class OwnChanges:
         table = self._table
         for name in self._unwatched:
             self.watch.discard(name)
-            if name in table.held:
-                self.note_fetch(name, table.held[name])
+            if table.holds(name):
+                self.note_fetch(name, table.held_value(name))
         self._unwatched.clear()
         for name in self.watch.changed(index.bit):
             self._note_stale(name)
@@ -94,34 +94,33 @@ class OwnChanges:
         """Give an item the entries that match its present state in the command."""
         table, indexer = self._table, self._indexer
         layer.removed.discard(name)
-        if name in table.held:
-            self._put(index, layer, name, indexer.entries_of_object(index, name, table.held[name]))
-        elif table.changes.get(name) is not None:
-            entries = indexer.entries_of_stored(
-                index, name, table.changes[name], indexer.end_of(name)
-            )
+        if table.holds(name):
+            entries = indexer.entries_of_object(index, name, table.held_value(name))
             self._put(index, layer, name, entries)
-        elif name not in table.changes and table.existed_before(name):  # a change was taken back
+        elif (stored := table.encoded_change(name)) is not None:
+            entries = indexer.entries_of_stored(index, name, stored, indexer.end_of(name))
+            self._put(index, layer, name, entries)
+        elif table.is_deleted(name):
+            if layer.has_item(name):  # its entries below are known, so hiding it is cheap
+                self._put(index, layer, name, [])
+            else:
+                layer.removed.add(name)
+        elif table.existed_before(name):  # a change was taken back
             layer.drop(name)
-        elif name in layer.items or name not in table.changes:
-            # The item is gone. If the layer has it, its entries below are known, so hiding it is
-            # cheap. If `changes` lacks it, it has expired or never existed, as when a failed
-            # `self.other` call had added it.
+        else:  # it has expired, or only a failed `self.other` call had added it
             self._put(index, layer, name, [])
-        else:
-            layer.removed.add(name)
 
     def _put(self, index: Entries, layer: OwnLayer, name: str, entries: list[bytes]) -> None:
         """Set an item's entries in the layer. We decode its old value only as a last resort."""
         below = layer.below
-        if name in layer.items:
-            before = layer.items[name][0]
+        if layer.has_item(name):
+            before = layer.entries_before(name)
         elif index.layout.list_path is None and entries and entries[0] in below:
             # Unless a list is indexed, an item has one entry. It is below too, so it is unchanged.
             before = entries
-        elif type(below) is Layer and name in below.items:
+        elif type(below) is Layer and below.has_item(name):
             # The item has a change in flight, whose new entries are the ones below ours.
-            before = below.items[name][1]
+            before = below.entries_after(name)
         else:
             before = self._indexer.stored_entries(index, name)
         layer.put(name, before, entries)
@@ -149,6 +148,6 @@ class OwnChanges:
         if names is not None:
             for name in names:
                 # If the command has set or removed the item, `_update` decides its entries.
-                if name not in table.held and name not in table.changes:
+                if not table.has_touched(name):
                     self._put(index, layer, name, [])
             layer.has_expired = False

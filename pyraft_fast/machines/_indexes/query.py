@@ -523,7 +523,7 @@ class Query:
 
         It must come from the layer that made the item's entries, or it would not match them.
         """
-        is_own = self._layer is not None and name in self._layer.items
+        is_own = self._layer is not None and self._layer.has_item(name)
         if is_own or self._assigned is not None:
             return self._indexer.reader.indexed_part_of_copy(self.fetch(name))
         return self._stored_part(name)

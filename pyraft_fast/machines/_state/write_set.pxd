@@ -13,6 +13,14 @@ cdef class WriteSet:
     cdef public object own_changes, key_order
 
     cpdef forget(self)
+    cdef set touched_names(self)
+    cdef bint has_touched(self, name) except -1
+    cdef set held_names(self)
+    cdef bint holds(self, name) except -1
+    cdef held_value(self, name)
+    cdef encoded_change(self, name)
+    cdef bint is_deleted(self, name) except -1
+    cdef bint is_listed_as_fetched(self, value) except -1
     cpdef settle(self)
     cpdef capture(self, list captured)
     cpdef store_directly(self, store)

@@ -87,6 +87,42 @@ class WriteSet:
         if self.fetched_ids:
             self.fetched_ids.clear()
 
+    # Indexes ask these, to show the command its own changes.
+
+    def touched_names(self) -> set[str]:
+        """The items that may differ from the stored ones."""
+        return {*self.held, *self.changes}
+
+    def has_touched(self, name: str) -> bool:
+        """Whether an item is among the `touched_names`."""
+        return name in self.held or name in self.changes
+
+    def held_names(self) -> set[str]:
+        """The items that the command has as objects, which it may still change in place."""
+        return set(self.held)
+
+    def holds(self, name: str) -> bool:
+        """Whether an item is among the `held_names`."""
+        return name in self.held
+
+    def held_value(self, name: str) -> Any:
+        """The object of an item for which `holds` is true."""
+        return self.held[name]
+
+    def encoded_change(self, name: str) -> Any:
+        """An item's new value if that is encoded already, or else None."""
+        return self.changes.get(name)
+
+    def is_deleted(self, name: str) -> bool:
+        """Whether the last encoded change of an item is its removal."""
+        return name in self.changes and self.changes[name] is None
+
+    def is_listed_as_fetched(self, value: Any) -> bool:
+        """Whether `list_as_fetched` has given the transaction a reference to a value."""
+        return id(value) in self.fetched_ids
+
+    # Savepoints call this.
+
     def note_rollback(self, name: str, edits: int) -> None:
         """Tell the indexes and the key order that a savepoint has rolled an item back.
 
