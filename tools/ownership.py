@@ -64,7 +64,7 @@ ATTRIBUTES: Final = {
         "assignments captured command is_open is_write keeps_fetched overlays pending_exception "
         "savepoint thread write_sets"
     ),
-    "machines._values.purpose.Purpose": "has_fallback has_unknown lacks_default lacks_generated",
+    "machines._values.purpose.NotingPurpose": "has_unknown lacks_default lacks_generated",
     # Parts of a request, a reply or a job that is not handed over yet
     "_consensus.log.writer.WriteJob": "first_index is_quiet may_wait",
     "_consensus.transport.proposals.Proposal": "code time_ms traces",

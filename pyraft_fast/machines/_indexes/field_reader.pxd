@@ -1,6 +1,6 @@
 from pyraft_fast._native._msgpack cimport new_reader, pick
 from pyraft_fast.machines._values.codecs.base cimport Codec
-from pyraft_fast.machines._values.purpose cimport Purpose
+from pyraft_fast.machines._values.purpose cimport NotingPurpose
 
 
 cdef class FieldReader:
@@ -11,7 +11,7 @@ cdef class FieldReader:
     cdef Codec _projection
     cdef tuple _encoded_names
     cdef dict _field_projections
-    cdef readonly Purpose notes
+    cdef readonly NotingPurpose notes
     cdef readonly list property_errors
 
     cdef bytes indexed_bytes(self, stored)

@@ -3,7 +3,7 @@ cimport cython
 from pyraft_fast.machines._state.encoded_store cimport EncodedStore
 from pyraft_fast.machines._state.encoding cimport encode_declared, encode_with_unknown
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
-from pyraft_fast.machines._values.purpose cimport Purpose
+from pyraft_fast.machines._values.purpose cimport NotingPurpose
 from pyraft_fast.machines._values.value_type cimport ValueType
 
 
@@ -18,7 +18,7 @@ cdef class StoreView(EncodedStore):
     cpdef fetch(self, str name)
     cdef bint is_fixed(self, ValueType form) except -1
     cdef _note_use(self, str name)
-    @cython.locals(form=ValueType, notes=Purpose, has_made_up_default=bint)
+    @cython.locals(form=ValueType, notes=NotingPurpose, has_made_up_default=bint)
     cdef _decode(self, str name, stored)
     @cython.locals(transaction=MachineTransaction)
     cdef bint _keeps_unknown(self) except -1

@@ -4,7 +4,7 @@ from pyraft_fast._commands.call_context cimport CallContext
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.rules cimport MachineRules
 from pyraft_fast.machines._state.write_set cimport WriteSet
-from pyraft_fast.machines._values.purpose cimport Purpose
+from pyraft_fast.machines._values.purpose cimport NotingPurpose
 
 cdef object get_ident
 
@@ -35,7 +35,7 @@ cdef class MachineTransaction:
     cdef public object unknown, default_writer
     cdef readonly bint has_unknown
     cdef list fetched
-    cdef Purpose decoder_notes
+    cdef NotingPurpose decoder_notes
     cdef public object savepoint, pending_exception, migrate_signal
     cdef readonly object decimals
     cdef CallContext _spare_context

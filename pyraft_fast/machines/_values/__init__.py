@@ -31,8 +31,8 @@ Any folder may import `purpose`, `messages` and `dict_views`, and the annotation
 in `stored` and `table`. The other modules build on `value_type`: `arguments` and `answer` for
 calls, `fingerprinted` for a command's checksum, and `growth` for a warning about large values.
 
-Do not move `stored`, `table`, `messages`, `answer` or `losses` lightly. A type's name counts in old
-fingerprints, and an exception travels to other nodes under the name of its module.
+An exception travels to other nodes under its module's name. So those in `messages`, `answer` and
+`losses` must stay there, or another release would not find their classes.
 
 These rules always hold:
 

@@ -4,6 +4,11 @@ The same codecs serve the state, arguments and answers, but the rules differ. Fo
 constraint is checked when a value is stored, and not when it is loaded. A `Purpose` has exactly one
 `Route`, which says where the data go, and any number of rules. Codecs read both as flags, for
 speed. The constants below name the combinations in use.
+
+    Purpose         the flags that every pass needs
+      .call         a `CallRules`: the further flags of a command's arguments
+      .answer       an `AnswerRules`: those of its answer
+    NotingPurpose   a purpose that also collects facts about the data
 """
 
 from enum import Enum, auto
@@ -25,7 +30,7 @@ class Route(Enum):
     BARE = auto()  # to nobody in particular, without what only Python could read
 
 
-# `Purpose.__init__` explains each of these.
+# Each of these is explained at the flag that it sets.
 Rule = Literal[
     "strict",
     "limits",
@@ -41,7 +46,6 @@ Rule = Literal[
     "converted",
     "probe",
     "masked",
-    "notes",
 ]
 
 
@@ -55,11 +59,34 @@ class UnknownFieldsKeeper(Protocol):
         """Add those fields to the record's new data."""
 
 
-class Purpose:
-    """The rules of a pass, and its *notes*: the facts that `lift` has noticed about the data.
+class CallRules:
+    """Says which kind of call a pass handles. All flags are false outside calls."""
 
-    The constants below serve all threads, and take no notes. To read notes, use a `noting` copy.
-    """
+    def __init__(self, rules: tuple[Rule, ...]) -> None:
+        self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
+        self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
+        self.is_timer = "timer" in rules  # a waiting timer's, which validators have seen already
+        self.is_converted = "converted" in rules  # a migrated timer's, perhaps lowered already
+        # A probe asks whether data lack a generated default, and raises before the factory runs.
+        self.is_probe = "probe" in rules
+
+
+class AnswerRules:
+    """Says who receives an answer. All flags are false outside answers."""
+
+    def __init__(self, route: Route, rules: tuple[Rule, ...]) -> None:
+        self.is_local = route is Route.LOCAL
+        self.is_returned = self.is_local or route is Route.REMOTE  # plain data for a Python caller
+        self.is_shown = route is Route.SHOWN
+        self.is_masked = "masked" in rules  # secrets are hidden, even outside a model
+
+
+NO_CALL: Final = CallRules(())
+NO_ANSWER: Final = AnswerRules(Route.STATE, ())
+
+
+class Purpose:
+    """The rules of a pass. It never changes, so the constants below serve all threads."""
 
     def __init__(self, route: Route, *rules: Rule) -> None:
         self.route = route
@@ -70,10 +97,9 @@ class Purpose:
         self.is_key = route is Route.KEY
         self.is_call = route is Route.CALL
         self.is_answer = not (self.is_state or self.is_key or self.is_call)
-        self.is_local = route is Route.LOCAL
-        self.is_shown = route is Route.SHOWN
         self.is_stored = self.is_state or route is Route.ENCODED  # the data have the state's format
-        self.is_returned = self.is_local or route is Route.REMOTE  # plain data for a Python caller
+        self.call = CallRules(rules) if self.is_call else NO_CALL
+        self.answer = AnswerRules(route, rules) if self.is_answer else NO_ANSWER
 
         # What is checked
         self.is_strict = "strict" in rules  # types must fit
@@ -90,33 +116,19 @@ class Purpose:
         # Only `_legacy` uses "no folds".
         self.has_folds = self.has_zones and "no folds" not in rules
         # A model's data say which of its fields are set, unless that is all of them.
-        self.has_given = (self.is_stored or self.is_returned) and "contents" not in rules
-        self.is_masked = "masked" in rules  # secrets are hidden, even outside a model
+        self.has_given = (self.is_stored or self.answer.is_returned) and "contents" not in rules
 
-        # The kinds of calls
-        self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
-        self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
-        self.is_timer = "timer" in rules  # a waiting timer's, which validators have seen already
-        self.is_converted = "converted" in rules  # a migrated timer's, perhaps lowered already
-        # A probe asks whether data lack a generated default, and raises before the factory runs.
-        self.is_probe = "probe" in rules
-
+        # Only a `NotingPurpose` has other values here. Codecs check them to skip needless work.
+        self.takes_notes = False
         self.unknown_fields: UnknownFieldsKeeper | None = None
-
-        self.takes_notes = "notes" in rules
-        self.lacks_default = False  # a field was missing, and got its default
-        self.lacks_generated = False  # that default came from the program's code
-        self.has_unknown = False  # the data have more fields than their class
-        self.has_fallback = False  # an enum's `_missing_` has supplied a member
-        self._substitutes: dict[Purpose, Purpose] = {}  # the noting copies that `lift_as` reuses
 
     def having(self, *rules: Rule) -> Purpose:
         """Return a purpose with the same route, and these rules besides its own."""
-        return Purpose(self.route, *self.rules, *rules)
+        return type(self)(self.route, *self.rules, *rules)
 
-    def noting(self, unknown_fields: UnknownFieldsKeeper | None = None) -> Purpose:
-        """Return a copy that takes notes. Only one thread may use it at a time."""
-        purpose = Purpose(self.route, *self.rules, "notes")
+    def noting(self, unknown_fields: UnknownFieldsKeeper | None = None) -> NotingPurpose:
+        """Return a copy that takes notes."""
+        purpose = NotingPurpose(self.route, *self.rules)
         purpose.unknown_fields = unknown_fields
         return purpose
 
@@ -127,12 +139,38 @@ class Purpose:
         return purpose
 
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
-        """Call `lift(data, other)`, to lift an inner value under other rules.
+        """Call `lift(data, other)`, to lift an inner value under other rules."""
+        return lift(data, other)
 
-        This serves arguments, so only the notes that their readers ask for reach this purpose.
-        """
-        if not self.takes_notes:
-            return lift(data, other)
+    # Codecs report these facts while they lift. Only a `NotingPurpose` keeps them.
+
+    def note_missing(self, has_default: bool, is_generated: bool) -> None:
+        """The data lack a field."""
+
+    def note_unknown(self) -> None:
+        """The data have a field that their class lacks."""
+
+    def note_fallback(self) -> None:
+        """An enum's `_missing_` has supplied a member."""
+
+
+class NotingPurpose(Purpose):
+    """A purpose with *notes*: the facts that `lift` has noticed about the data.
+
+    Only one thread may use it at a time. To reuse it, first clear the notes that you will read.
+    """
+
+    def __init__(self, route: Route, *rules: Rule) -> None:
+        Purpose.__init__(self, route, *rules)
+        self.takes_notes = True
+        self.lacks_default = False  # a field was missing, and got its default
+        self.lacks_generated = False  # that default came from the program's code
+        self.has_unknown = False
+        self.has_fallback = False
+        self._substitutes: dict[Purpose, NotingPurpose] = {}  # the copies that `lift_as` reuses
+
+    def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
+        """This serves arguments, so only the notes that their readers ask for are passed on."""
         if other not in self._substitutes:
             self._substitutes[other] = other.noting(self.unknown_fields)
         substitute = self._substitutes[other]
@@ -141,6 +179,16 @@ class Purpose:
         self.has_unknown |= substitute.has_unknown
         self.lacks_default |= substitute.lacks_default
         return value
+
+    def note_missing(self, has_default: bool, is_generated: bool) -> None:
+        self.lacks_default |= has_default
+        self.lacks_generated |= is_generated
+
+    def note_unknown(self) -> None:
+        self.has_unknown = True
+
+    def note_fallback(self) -> None:
+        self.has_fallback = True
 
 
 # The state. ENCODE loads values, and encodes them leniently. STORE also checks their types, and

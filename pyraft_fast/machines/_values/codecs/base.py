@@ -89,7 +89,7 @@ class Codec:
             # These purposes check only types. The final `lower` checks any constraints.
             strictly = LEGACY_STORE if purpose.is_legacy else STORE
             return self.lower(self.lift(decode(encode(value)), strictly), purpose)
-        return plain(value) if purpose.is_local else value
+        return plain(value) if purpose.answer.is_local else value
 
 
 def _reachable(codec: Codec, seen: set[Codec], found: list[Codec]) -> list[Codec]:

@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.codecs.base import (
 )
 from pyraft_fast.machines._values.codecs.scalars import Scalar
 from pyraft_fast.machines._values.data.plain import encode
-from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.purpose import NotingPurpose, Purpose
 
 # Ends the message for stored keys or elements that have become equal when loaded.
 MERGED: Final = "differ only in a field that this release lacks or does not compare"
@@ -131,7 +131,7 @@ class ItemsCodec(Codec):
         # then assume that such a field was the difference. Otherwise we count the distinct data. A
         # strict pass skips the count: it lifts only to convert a value that is about to be stored,
         # such as a list given for a set, so no stored element can be lost.
-        if purpose.has_unknown:
+        if isinstance(purpose, NotingPurpose) and purpose.has_unknown:
             return True
         return not purpose.is_strict and len({*map(encode, data)}) > len(container)
 

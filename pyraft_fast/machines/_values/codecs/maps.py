@@ -130,13 +130,13 @@ class MapCodec(Codec):
             return self._lower_call_key(key, purpose)
         # A local answer keeps its scalars as objects. A compound key may become JSON, so it is
         # lowered as for a remote caller.
-        if purpose.is_local and self._has_compound_keys:
+        if purpose.answer.is_local and self._has_compound_keys:
             purpose = Purpose(Route.REMOTE, *purpose.rules)
         data = self._key.lower(key, purpose)
         if type(data) is not str:
             return data if _is_hashable(data) else to_json(data)
         # The state has its own check, and a Redis client gets the key as it is.
-        if purpose.is_returned and self._has_compound_keys:
+        if purpose.answer.is_returned and self._has_compound_keys:
             self._refuse_false_json(key, data)
         return data
 

@@ -44,7 +44,7 @@ class RecordCodec(RecordLowering):
     """Converts the instances of one record class. `model_codecs` has subclasses for pydantic."""
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
-        if purpose.is_argument:
+        if purpose.call.is_argument:
             return self._loaded(self.lift_argument(data, purpose))
 
         fields = self._lift_fields(data, purpose)
@@ -97,8 +97,8 @@ class RecordCodec(RecordLowering):
         may_reuse = purpose.is_stored and not self._is_renamed
         # Only a stand-in that is being stored, or a Redis client's JSON, may use the own names. In
         # other data, such a name belongs to an older field that has been removed.
-        if self.stored_names and (purpose.is_strict or purpose.is_text):
-            entries = self._stand_ins.with_stored_names(entries, purpose.is_text)
+        if self.stored_names and (purpose.is_strict or purpose.call.is_text):
+            entries = self._stand_ins.with_stored_names(entries, purpose.call.is_text)
         fields = entries
         items = values_in_order(entries, self._names) if may_reuse else None
         if items is None:
@@ -120,7 +120,8 @@ class RecordCodec(RecordLowering):
 
         # Entries that are left over are unknown fields, unless they are our own two markers.
         if len(data) > known and purpose.takes_notes and not self.takes_any_field:
-            purpose.has_unknown |= len(data) > known + (TAG in entries) + (GIVEN in entries)
+            if len(data) > known + (TAG in entries) + (GIVEN in entries):
+                purpose.note_unknown()
             if purpose.is_call and purpose.unknown_fields is not None:  # it may refuse them
                 unknown = self.unknown_in(data if self.is_array else entries)
                 purpose.unknown_fields.lifted(self, None, unknown)
@@ -133,7 +134,11 @@ class RecordCodec(RecordLowering):
         """
         fields = self._lift_fields(data, purpose)
         entries = self.by_name(data)
-        if purpose.is_text and hasattr(self.cls, "__attrs_attrs__") and entry_allows(EXACT_TYPES):
+        if (
+            purpose.call.is_text
+            and hasattr(self.cls, "__attrs_attrs__")
+            and entry_allows(EXACT_TYPES)
+        ):
             round_trip_checks.run_converters(self.cls, fields, entries)
         record = self.make(fields)
 
@@ -164,8 +169,8 @@ class RecordCodec(RecordLowering):
         """
         # A hook with `InitVar` parameters needs their values, which release 0.6 does not pass.
         if purpose.is_legacy or not self._takes_init_vars:
-            self.post_init(record if purpose.is_text else copy.deepcopy(record))
-        elif purpose.is_text:  # a Python caller's `InitVar` is gone once its hook has run
+            self.post_init(record if purpose.call.is_text else copy.deepcopy(record))
+        elif purpose.call.is_text:  # a Python caller's `InitVar` is gone once its hook has run
             self.post_init(record, *class_behaviour.init_vars_in(self.cls, data))
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
@@ -227,13 +232,13 @@ def _fill_default(
 ) -> None:
     """Give a field that the data lack its default. Raises ValidationError if it is required."""
     if purpose.takes_notes:
-        purpose.lacks_default |= field.has_default or (purpose.is_call and not field.is_required)
-        purpose.lacks_generated |= field.is_generated
+        has_default = field.has_default or (purpose.is_call and not field.is_required)
+        purpose.note_missing(has_default, field.is_generated)
 
     # A pass with `is_probe` only asks whether the program's factory would run. The note above is
     # its answer, and the error stops the pass before the factory is called. Nor may a caller make
     # up a value, such as an id, for an answer.
-    may_not_generate = purpose.is_probe or purpose.is_answer
+    may_not_generate = purpose.call.is_probe or purpose.is_answer
     if is_required_in(field, purpose) or (field.is_generated and may_not_generate):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:
@@ -242,7 +247,7 @@ def _fill_default(
     # `Stored(missing=...)` is meant for data from before the field existed. A Redis client that
     # leaves the field out is making a new record, so it gets the default if there is one.
     # `field.default` is None or a function, which makes the default from the earlier fields.
-    if field.missing is not UNSET and not (purpose.is_text and field.default):
+    if field.missing is not UNSET and not (purpose.call.is_text and field.default):
         fields[field.name] = copy.deepcopy(field.missing)
     elif field.default is None:  # a TypedDict's optional key, which stays absent
         del fields[field.name]

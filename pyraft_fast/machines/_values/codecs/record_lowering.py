@@ -39,7 +39,7 @@ class RecordLowering(RecordLayout):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         # Compiled calls have no recursion limit. `descend` supplies one, so that a value that
         # contains itself raises an error and does not overflow the stack.
-        if type(value) is not self._class or (purpose.is_shown and self.has_custom_output):
+        if type(value) is not self._class or (purpose.answer.is_shown and self.has_custom_output):
             return descend(getattr(self, "lower_other"), value, purpose)  # noqa: B009 - it is cpdef
         if self.is_recursive:
             return descend(self.lower_fields, value, purpose)
@@ -65,7 +65,7 @@ class RecordLowering(RecordLayout):
             # Keys that differ only in a field with `compare=False` are equal, and need equal data.
             if purpose.is_key and not bound.field.is_compared:
                 continue
-            name = bound.shown_name if purpose.is_shown else bound.stored_name
+            name = bound.shown_name if purpose.answer.is_shown else bound.stored_name
             try:
                 data[name] = bound.codec.lower(items[at], purpose)
             except ValidationError as error:
@@ -83,7 +83,7 @@ class RecordLowering(RecordLayout):
             losses.check_undeclared(self.cls, value.keys() - self._blank.keys(), purpose)
         # A converter gets a timer's arguments as plain data, which look like a TypedDict's value.
         # But they also hold the fields of other releases, and those must stay.
-        if purpose.is_converted and self._class is dict:
+        if purpose.call.is_converted and self._class is dict:
             for key in value:
                 if key not in self._names:
                     data.setdefault(key, value[key])
@@ -240,7 +240,12 @@ class RecordLowering(RecordLayout):
         A converted timer must keep the fields of other releases. And the node must see the keys
         that a class forbids, or that are input for pydantic, such as aliases.
         """
-        if not purpose.is_call or purpose.is_converted or self.is_array or self._forbids_unknown:
+        if (
+            not purpose.is_call
+            or purpose.call.is_converted
+            or self.is_array
+            or self._forbids_unknown
+        ):
             return False
         if not models.is_validated(self.cls):
             return True
@@ -249,7 +254,7 @@ class RecordLowering(RecordLayout):
     def takes_stored_names(self, purpose: Purpose) -> bool:
         """Whether the data pass between Python processes, and have a renamed field at any depth."""
         # An array has no names, and Redis clients get the own names.
-        if self.is_array or purpose.is_shown or not (purpose.is_call or purpose.is_answer):
+        if self.is_array or purpose.answer.is_shown or not (purpose.is_call or purpose.is_answer):
             return False
         return any(getattr(codec, "stored_names", None) for codec in self.walk(set()))
 
@@ -307,7 +312,7 @@ class RecordLowering(RecordLayout):
             return None
         # These need other entries than the prepared ones: shown data have the own names, a key
         # omits fields with `compare=False`, and a model in a call may add GIVEN.
-        if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
+        if purpose.answer.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
             return None
         if self._class is dict and len(value) != len(self._names):
             return None

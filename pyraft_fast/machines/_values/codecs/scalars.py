@@ -172,7 +172,7 @@ class Scalar(Codec):
             return value
         if not _is_among(cls, self._classes):
             return self._lower_undeclared(value, purpose)
-        if purpose.is_local and (cls is not datetime or _has_usual_zone(value)):
+        if purpose.answer.is_local and (cls is not datetime or _has_usual_zone(value)):
             return value
         data = self._spelled(value, purpose)
         # msgspec can read the datetimes that it encodes itself, so we check only our own spelling.
@@ -226,7 +226,7 @@ class Scalar(Codec):
             self._check_readable(value, data, purpose)
         elif purpose.is_exact:
             self._check_sent(value, data, purpose)
-        return plain(data) if purpose.is_local else data
+        return plain(data) if purpose.answer.is_local else data
 
     def _spelled(self, value: Any, purpose: Purpose) -> Any:
         """The data of a float, time or decimal. Other values are their own data."""
@@ -319,10 +319,11 @@ class Scalar(Codec):
         if not purpose.is_stored:
             return msgspec.convert(data, self.hint, strict=False)
         value = self._decoded(data, purpose)
-        if self._members and purpose.takes_notes and isinstance(value, Enum):
-            # The values differ if the enum's `_missing_` has replaced a member of another release.
-            # The note tells a write to keep the stored member, unless it changes that field.
-            purpose.has_fallback |= value.value != data
+        may_be_fallback = self._members and purpose.takes_notes and isinstance(value, Enum)
+        # The values differ if the enum's `_missing_` has replaced a member of another release. The
+        # note tells a write to keep the stored member, unless it changes that field.
+        if may_be_fallback and value.value != data:
+            purpose.note_fallback()
         return value
 
     def _decoded(self, data: Any, purpose: Purpose) -> Any:
@@ -359,14 +360,14 @@ class Scalar(Codec):
         if self._has_datetime:
             if purpose.has_zones and text.endswith("]"):  # as in "...[Europe/Paris 0]"
                 return times.lift_zoned(text, purpose)
-            if text[10:11] == FOLDED and not purpose.is_text:  # the separator after the date
+            if text[10:11] == FOLDED and not purpose.call.is_text:  # the separator after the date
                 return times.lift_folded(self._decode(encode(text)))
 
         # A connection delivers bytes as text, which msgspec would take for base64.
         if purpose.is_answer and _is_among(bytes, self._classes):
             return text.encode("utf-8", "surrogateescape")
 
-        if self._has_decimal and not purpose.is_text:
+        if self._has_decimal and not purpose.call.is_text:
             # In `Decimal | float`, msgspec would make a float of "19.90". But an `int` may arrive
             # over a connection as text too, so in `Decimal | int` plain digits stay an int.
             may_be_int = not purpose.is_stored and _is_among(int, self._classes)
@@ -387,12 +388,12 @@ class Anything(Scalar):
         self._is_exact, self._keeps_tuples = is_exact, keeps_tuples
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        if purpose.is_local and self.fits(value):
+        if purpose.answer.is_local and self.fits(value):
             return self.lower_by_class(value, ENCODE)  # a copy that keeps its times
         data = self.lower_by_class(value, purpose)
         if purpose.is_strict and type(value) is not str:
             decode(encode(data))  # raises if it is unreadable, as with a dataclass for a key
-        return plain(data) if purpose.is_local else data
+        return plain(data) if purpose.answer.is_local else data
 
     def fits(self, value: Any) -> bool:
         return _is_plain(value, PLAIN_DEPTH_MAX)
@@ -412,7 +413,7 @@ class Anything(Scalar):
             return bytes(value)
         if isinstance(value, float | Decimal):
             return self._spelled(value, purpose)
-        if purpose.is_shown and models.has_own_output(cls):
+        if purpose.answer.is_shown and models.has_own_output(cls):
             return models.output_of(value)
         return value
 
@@ -432,7 +433,7 @@ class Anything(Scalar):
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         # A Redis client's JSON has decimals for some numbers if its type has a Decimal anywhere.
-        if purpose.is_text and type(data) is not str and entry_allows(EXACT_TYPES):
+        if purpose.call.is_text and type(data) is not str and entry_allows(EXACT_TYPES):
             return replace_scalars(data, Decimal, float)
         return data
 

@@ -31,6 +31,7 @@ from pyraft_fast.machines._values.purpose import (
     LEGACY_ENCODE,
     LEGACY_STORE,
     LEGACY_STORE_LIMITED,
+    NotingPurpose,
     Purpose,
 )
 from pyraft_fast.machines._values.records.iterators import drained
@@ -226,7 +227,7 @@ class StateConversions(BaseConversions):
         return False
 
 
-def noting() -> Purpose:
+def noting() -> NotingPurpose:
     """Return a new purpose for `fetch`, in which it notes missing and unknown fields."""
     return ENCODE.noting()
 

@@ -115,13 +115,13 @@ class WordConversions(StateConversions):
         """Like `read`, for any purpose. Raises ValidationError, or DecodeError for invalid JSON."""
         if (
             self.unsent_default is not None
-            and not purpose.is_text
+            and not purpose.call.is_text
             and self.data_in(word) == DEFAULT
         ):
             return self.unsent_default
-        if purpose.is_text and self.takes_raw_text and type(word) is str:
+        if purpose.call.is_text and self.takes_raw_text and type(word) is str:
             word = word.encode("utf-8", "surrogateescape")
-        if purpose.is_argument and self.is_prepared(word):
+        if purpose.call.is_argument and self.is_prepared(word):
             # A prepared word has been validated, so we lift it with CALL, which checks neither
             # validators nor constraints. `lift_as` still notes unknown fields in `purpose`. Do not
             # pass `self.root.lift`: Cython knows the class of `root`, and would pass on the

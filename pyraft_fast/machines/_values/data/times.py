@@ -42,7 +42,7 @@ def lift_zoned(text: str, purpose: Purpose) -> datetime:
     """Read a time in a named zone. Raises msgspec.ValidationError."""
     try:
         # A Redis client must name a zone that we know. Other data must load even if we lack it.
-        return read_zoned(text, needs_zone=purpose.is_text)
+        return read_zoned(text, needs_zone=purpose.call.is_text)
     except ValueError, OverflowError:
         raise msgspec.ValidationError(
             f"{text!r:.100} is not a time such as 2027-01-31T10:00:00+01:00[Europe/Paris 0], "

@@ -57,7 +57,7 @@ class PydanticCodec(RecordCodec):
     """The base of the codecs for models and dataclasses."""
 
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
-        if purpose.is_shown and models.has_own_output(type(value)):
+        if purpose.answer.is_shown and models.has_own_output(type(value)):
             return models.output_of(value)
 
         # `Page(...)` may stand for the declared `Page[Order]`, which pydantic makes a subclass.
@@ -78,11 +78,11 @@ class PydanticCodec(RecordCodec):
         # also count if a field at any depth is renamed (`takes_stored_names`): a Python caller then
         # sends the stored names, which pydantic could not read.
         names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
-        if purpose.is_timer:  # its instance lacks the fields that the class has gained
+        if purpose.call.is_timer:  # its instance lacks the fields that the class has gained
             names &= {field.stored_name for field, _ in self.fields if field.is_required}
         sent = self.by_name(data).keys()
         is_instance = GIVEN in sent or names <= sent or self.takes_stored_names(purpose)
-        if purpose.is_text or not is_instance:
+        if purpose.call.is_text or not is_instance:
             return self._validated(data)
 
         fields = purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)
@@ -252,6 +252,6 @@ class ModelChoice(Choice):
         return value if is_untagged else Choice.lower_unlisted(self, value, purpose)
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
-        if purpose.is_argument and type(data) is dict and TAG not in data:
+        if purpose.call.is_argument and type(data) is dict and TAG not in data:
             return validation.validated(self._validator, data)
         return Choice.lift(self, data, purpose)

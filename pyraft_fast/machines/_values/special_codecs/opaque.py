@@ -95,7 +95,9 @@ class Opaque(PseudoScalar):
             self._check_as_legacy(value, data, purpose)
         elif purpose.is_stored:
             self._check(value, data, purpose)
-        elif not (purpose.is_shown or purpose.is_key):  # an argument, or an answer for Python
+        elif not (
+            purpose.answer.is_shown or purpose.is_key
+        ):  # an argument, or an answer for Python
             with contextlib.suppress(ValidationError):  # the receiver reports invalid data
                 self._check(value, data, purpose)
 
@@ -160,11 +162,11 @@ class Opaque(PseudoScalar):
     def _data_of(self, value: Any, purpose: Purpose) -> Any:
         """Return a value's data. Secrets are in the clear, unless an operator inspects them."""
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
-            return MASK if purpose.is_masked else plain(value.get_secret_value())
+            return MASK if purpose.answer.is_masked else plain(value.get_secret_value())
         # This is raw input, such as the text of an `HttpUrl`, which is data already.
         if type(value) is str and self.is_string:
             return value
-        return self.written(value, purpose.is_shown)
+        return self.written(value, purpose.answer.is_shown)
 
     def written(self, value: Any, is_shown: bool = False, only_set: bool = False) -> Any:
         """pydantic's JSON data for a value, without any check. Raises TypeError.
@@ -238,7 +240,8 @@ class Opaque(PseudoScalar):
             return
         for codec, fields, record in find_records(data, written, value, self._has_typed_dicts):
             unknown = codec.unknown_in(fields)
-            purpose.has_unknown |= bool(unknown)
+            if unknown:
+                purpose.note_unknown()
             if purpose.unknown_fields is not None:
                 purpose.unknown_fields.lifted(codec, record, unknown)
 

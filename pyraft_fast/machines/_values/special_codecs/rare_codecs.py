@@ -63,7 +63,7 @@ class CheckedDeque(Deque):
         items = super().lower(value, purpose)
         # We check values that are being stored or sent. A converted timer's argument may be data
         # already, in which case its first element really is the `maxlen`.
-        is_input = purpose.is_strict or (purpose.is_call and not purpose.is_converted)
+        is_input = purpose.is_strict or (purpose.is_call and not purpose.call.is_converted)
         if is_input and getattr(value, "maxlen", None) is None:
             match items:
                 case [dict(first), *_] if MAXLEN in first:

@@ -66,7 +66,7 @@ class Tagged(Choice):
             return self.members[-1].lower(None, purpose)
 
         # A migration may pass on a timer's stored argument, which is a pair already.
-        if purpose.is_converted and type(value) is list:
+        if purpose.call.is_converted and type(value) is list:
             match value:
                 case [str(name), _] if name in self._readable:
                     return self._readable[name].lower(value, purpose)
@@ -74,7 +74,7 @@ class Tagged(Choice):
         # A trial checks types as strictly as storing does, but lets losses pass, to rank them.
         name = self._best_name(value, LEGACY_STORE if purpose.is_legacy else STORE)
         data = self.alternatives[name].lower(value, purpose)
-        if purpose.is_shown:
+        if purpose.answer.is_shown:
             return data
         return name, data
 
@@ -161,7 +161,7 @@ class Tagged(Choice):
             return self.members[-1].lift(data, purpose)
 
         # Redis clients send no tags, so their ["str", "a"] is an ordinary list.
-        if not purpose.is_text:
+        if not purpose.call.is_text:
             with contextlib.suppress(ValidationError):
                 pair = self.member(data).lift(data, purpose)
                 # For an unknown tag, `member` gives the last codec, which may fit by chance.
@@ -183,7 +183,7 @@ class Tagged(Choice):
         # A Python sender has no tag if its release declares only one of the alternatives. Its
         # string stays a string in `UUID | str`, so we prefer the readings of the data's own class.
         alike = [reading for reading in readings if type(reading) is type(data)]
-        if alike and not purpose.is_text:
+        if alike and not purpose.call.is_text:
             return data if self.keeps_untagged(data, alike, purpose) else _least_lossy(alike, data)
 
         # Release 0.6 takes the first reading, even if that loses something.

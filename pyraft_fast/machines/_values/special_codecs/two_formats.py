@@ -102,7 +102,7 @@ class TwoFormats(PseudoScalar):
             value = drained(listed(value))
 
         # Neither Redis clients nor indexes must see the mark. Indexes use the purpose ANSWER.
-        if purpose.is_shown or purpose is ANSWER:
+        if purpose.answer.is_shown or purpose is ANSWER:
             if self.json_codec is not None:
                 with suppress(TypeError):  # JSON has no binary data
                     return self.json_codec.lower(value, purpose)
@@ -112,9 +112,9 @@ class TwoFormats(PseudoScalar):
     def _lower_losslessly(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value for the state or for Python code, which must get the same value back."""
         # A migration may pass on a timer's stored argument, which has the mark already.
-        if purpose.is_converted and is_marked(value):
+        if purpose.call.is_converted and is_marked(value):
             return EXACT, self._exact.lower(value[1], purpose)
-        if self.json_codec is None or purpose.is_stored or purpose.is_local:
+        if self.json_codec is None or purpose.is_stored or purpose.answer.is_local:
             return EXACT, self._exact.lower(value, purpose)
         return self._lower_for_peer(self.json_codec, value, purpose)
 
@@ -176,7 +176,7 @@ class TwoFormats(PseudoScalar):
             data = from_json(data)
 
         # Redis clients never use the mark, so in their data EXACT is an ordinary string.
-        if is_marked(data) and not purpose.is_text:
+        if is_marked(data) and not purpose.call.is_text:
             value = self._lift_exact(data[1], purpose)
         elif self.json_codec is None:
             value = self._lift_exact(data, purpose)
@@ -192,7 +192,7 @@ class TwoFormats(PseudoScalar):
         if self.records and purpose.takes_notes:
             # Pretend that a default is missing. The leader rewrites values that lack one in the
             # background, and thereby moves this value to the exact format.
-            purpose.lacks_default = True
+            purpose.note_missing(has_default=True, is_generated=False)
         # pydantic validates an iterable lazily. `drained` reads it into a list now.
         return validation.run_validator(drained, json_codec.lift(self.for_pydantic(data), purpose))
 
