@@ -77,7 +77,12 @@ def decorators_of(cls: Any) -> Any:
 
 def config_of(cls: Any) -> Any:
     """The configuration of a model or pydantic dataclass."""
-    return getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))
+    return getattr(cls, "model_config", plain_config_of(cls))
+
+
+def plain_config_of(cls: Any) -> Any:
+    """The configuration of a dataclass or TypedDict, where `model_config` may be a field."""
+    return getattr(cls, "__pydantic_config__", {})
 
 
 def dataclass_fields_of(cls: Any) -> dict[str, Any]:

@@ -13,7 +13,10 @@ import msgspec
 
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.machines._values.pydantic_classes import models
-from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import config_of
+from pyraft_fast.machines._values.pydantic_classes.pydantic_internals import (
+    config_of,
+    plain_config_of,
+)
 from pyraft_fast.machines._values.records.record_fields import list_fields
 
 
@@ -43,7 +46,7 @@ def has_custom_output(cls: Any) -> bool:
 
 def ignores_extras(cls: Any) -> bool:
     """Whether a class asks for undeclared keys to be left out, as pydantic's do by default."""
-    config = config_of(cls)
+    config = config_of(cls) if models.is_model(cls) else plain_config_of(cls)
     default = "ignore" if models.is_validated(cls) else "forbid"
     return (config.get("extra") or default) == "ignore"
 
