@@ -14,7 +14,8 @@ That is about 40 bytes per key, and every change takes logarithmic time.
 Logs rely on the order in which keys expire: the log's clock before dates, then by time, and then by
 the key's text, or its `repr` if it is no str. All other orders differ from node to node.
 
-The fields of hashes use the same table (`_deadlines_fields.pxi`).
+The fields of hashes use the same table (`_deadlines_fields.pxi`). `_deadlines.pxd` declares the
+structs and the attributes. While a journal is open, `replaced` collects old deadlines for its undo.
 """
 
 cimport cython

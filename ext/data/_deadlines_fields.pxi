@@ -3,6 +3,9 @@
 # A log entry removes only a thousand expired fields. If a million expire together, they stay in the
 # table for a while, and every command on that hash asks whether all are due, or how many. Neither
 # answer may take a pass over the table each time, so the table remembers the last one.
+#
+# There are two clocks. A negative deadline is a date by the wall clock, which has the index 1.
+# Any other is by the log's clock, which has the index 0.
 
 cdef struct CachedCount:  # `count` deadlines are due at any time with from_ms <= time < until_ms
     int64_t from_ms
@@ -16,10 +19,10 @@ cdef class FieldDeadlines(DeadlineTable):
     """Maps fields to deadlines. Unlike the deadlines of keys, it reports to no tracker."""
 
     cdef CachedCount counts[2]  # by clock, like the heaps
-    cdef object survivor  # the field with the most time left, at the last search
+    cdef object survivor  # a field that had not expired at the last search
 
     def __cinit__(self):
-        self.arrays.has_field_order = True
+        self.arrays.has_field_order = True  # among equal deadlines; see `rank_of`
 
     cpdef set(self, object field, object deadline):
         """Give a field a deadline, in place of any that it has."""

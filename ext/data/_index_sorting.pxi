@@ -180,7 +180,7 @@ cdef class Unsorted:
     cdef int finish(self, Node *root, Run run) except -1:
         cdef Py_ssize_t at
         cdef Text last = entry_of(self.items[run.start - 1]) if run.start else Text(NULL, 0)
-        # The entries lie in the order of their items, so we fetch those of later runs ahead.
+        # The entries are scattered in memory, so we fetch those of later runs ahead.
         for at in range(run.start + SHORT_RUN_MAX, min(run.end + SHORT_RUN_MAX, self.count)):
             prefetch(self.items[at].at)
         sort_by_insertion(self.items + run.start, run.end - run.start)

@@ -40,10 +40,12 @@ cdef extern from *:
         lanes merged = {0}, beyond_latin = {0}, fours = {0};
         for (const char *end = p + MEASURED_BYTES; p < end; p += 16) {
             lanes first = lanes_at(p), second = lanes_at(p + 1);
+            /* Lanes are signed, so "below 0xC0" means 0x80 to 0xBF: a continuation byte. */
             lanes follows = second < LANE(0xC0);
             lanes two_follow = follows & (lanes_at(p + 2) < LANE(0xC0));
             lanes three_follow = two_follow & (lanes_at(p + 3) < LANE(0xC0));
-            /* Depending on the second byte, one first byte of each length is invalid. */
+            /* Depending on the second byte, one first byte of each length is invalid: E0 below A0
+               and F0 below 90 are overlong. Otherwise ED is a surrogate, and F4 beyond Unicode. */
             lanes bad_three = LANE(0xED) ^ ((second < LANE(0xA0)) & (0xED ^ 0xE0));
             lanes bad_four = LANE(0xF4) ^ ((second < LANE(0x90)) & (0xF4 ^ 0xF0));
             lanes two = follows & (first > LANE(0xC1)) & (first < LANE(0xE0));
@@ -52,6 +54,7 @@ cdef extern from *:
             lanes latin = two & (first < LANE(0xC4));
             four &= first != bad_four;
             merged += (two & 1) | (three & 2) | (four & 3);
+            /* Count each byte above ASCII, but not the two of a character below U+0100. */
             beyond_latin += latin + latin - (first < 0);
             fours |= four;
         }

@@ -59,7 +59,7 @@ cdef class ChangeDigest:
     def touched(self, Keyspace data, /):
         """Return the keys changed since `begin`, and those whose containers were only fetched.
 
-        Returns None if there were too many to track.
+        Returns None if there were too many to track, or if all keys were removed.
         """
         if self.has_overflowed or self.is_cleared:
             return None

@@ -15,6 +15,10 @@
 #         a sorted set                             1    1    1    1
 #         a dict, hash or Python set               0    0    0    0
 #
+# Each of our own types has a *form*, which names its layout: FORM_DEQUE is a list, FORM_BLOCKS a
+# long list, FORM_SCORES a sorted set, FORM_ITEMS a set or a stream, and FORM_TREE a tree or a hash
+# whose fields expire.
+#
 # A digest that starts at the depth WHOLE has no such limits. Even then, an int of over 16 KiB
 # counts only by its ends, and a stream by a summary that differs after every change.
 #
@@ -161,6 +165,7 @@ cdef list ends_of(object items, Py_ssize_t count):
     if not isinstance(items, deque):  # `_deque_size` and `_deque_get` do not check that
         raise TypeError("only a deque can be registered as a list")
 
+    # A long list keeps its first elements in `middle.front`.
     front = items.middle.front if form_of(items) == FORM_BLOCKS else items
     if _deque_size(front) >= count:
         ends = [_deque_get(front, at) for at in range(count)]

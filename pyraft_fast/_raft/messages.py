@@ -26,10 +26,14 @@ from the connection, never from the message's bytes. Fields not listed here are 
                      index, log_term, membership, clock_ms: those of the snapshot
     TIMEOUT_NOW      campaign at once; context: transfers aborted before this one
     REMOVED          the receiver has been removed from the cluster
-    LOAN             borrower_id, asked_ms: echoed; index: the leader's last entry; length_ms;
-                     horizon_ms; clock_ms: the time for reads
+    LOAN             borrower_id, asked_ms: echoed; index: the leader's last entry;
+                     length_ms: how long the loan lasts; clock_ms: the time for reads;
+                     horizon_ms: the latest time that a read may get under this loan
     LOAN_RECALL      borrower_id
     LOAN_RETURN      borrower_id: one that the sender will not use again
+
+A *transfer* hands the leadership to another node. Aborted ones are counted, so that their late
+messages can be recognized. A *loan* lets a follower read under the leader's lease.
 
 A message has ten numbers on the wire, so the fields of loans are second names: `borrower_id` is
 `log_term`, `asked_ms` is `commit`, `length_ms` is `hint`, and `horizon_ms` is `context`.

@@ -5,8 +5,8 @@ already has. Chunks follow from there, a few at a time, each with its offset and
 link costs at most the chunks in flight.
 
 The whole file is verified before it gets its final name. That takes seconds for a large one, so the
-receiver sends keepalives meanwhile. The core decides what to do with the result. File I/O runs in a
-separate thread, and delays neither heartbeats nor the log.
+receiver sends keepalives meanwhile. The core decides what to do with the result. Chunks are read,
+written and verified in a separate thread, which delays neither heartbeats nor the log.
 """
 
 import asyncio

@@ -36,7 +36,11 @@ class Stuck(NamedTuple):
     address: str = ""  # where an operator can send RAFT.ACCEPT
 
     def encode(self, testimony: Testimony | None = None) -> bytes:
-        """Encode the note in msgpack. A node in a tie adds its testimony."""
+        """Encode the note in msgpack.
+
+        In a *tie*, no majority has the same data. Each node then adds its *testimony*, which has
+        its recent sums of digests; see `ties`.
+        """
         return packb([*NoteKind.STUCK, *self, *([] if testimony is None else [[*testimony]])])
 
 
@@ -55,7 +59,7 @@ class Peers:
 
     def receive(self, nid: str, note: bytes) -> None:
         """Take the note of a node that is stuck. Raises ProtocolError."""
-        fields = unpackb(note)
+        fields = unpackb(note)  # the note's kind and version, a `Stuck`, and perhaps a testimony
         stuck = convert(fields[2:5], Stuck, "a note of a node that is stuck")
         self._stuck[nid] = stuck, self._clock() + STUCK_SECONDS
         self._testimonies.pop(nid, None)

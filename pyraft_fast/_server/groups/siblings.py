@@ -2,6 +2,9 @@
 
 Only groups that have slots count for readiness and for RAFT SHUTDOWN. A group that is refused,
 removed or still forming must not take the others out of service.
+
+The *directory* lists all groups, each with a *token* that tells it from an earlier group with its
+number. A *claim* names slots and the group that has them.
 """
 
 import asyncio
@@ -73,6 +76,9 @@ class Siblings:
         for group in self._with_slots():
             if obstacle := self._obstacles[group]:
                 return f"this host's node of group {group} is not ready: {obstacle}"
+
+        # A group beyond our `--groups` may list a member at the port that it would have on this
+        # host. If that member is down, the host lacks one of its nodes.
         host, port = parse_address(self._local_node.settings.addr)
         for group in {claim.owner for claim in self._topology.claims} - {*self.addresses}:
             report = self._topology.reports.get(group) or Report([])
@@ -138,10 +144,11 @@ class Siblings:
         local_node = self._local_node
 
         async def remove() -> bool:
-            groups, is_ours = self.groups_with(nid), local_node.has_member(nid)
-            if not (groups or is_ours):
+            groups = self.groups_with(nid)
+            own = [local_node.router.joined.number] if local_node.has_member(nid) else []
+            if not (groups or own):
                 raise CommandError(f"no group on this host has a node {nid!r:.100}")
-            for done, group in enumerate([*groups, *[local_node.router.joined.number] * is_ours]):
+            for done, group in enumerate(groups + own):
                 try:
                     if group in groups:
                         await self._links.call(group, "remove", nid)
