@@ -368,7 +368,7 @@ def test_a_handler_cannot_repair(cluster: Cluster) -> None:
 
 def test_a_repair_is_refused_below_level_12() -> None:
     plan = b"\x82\xa6action\xa6delete\xa5items\x90".decode(errors="surrogateescape")
-    with pytest.raises(CommandError, match=r"RAFT\.UPGRADE"):
+    with pytest.raises(CommandError, match="upgrade is not finished"):
         Bench(Desk, level=11).node.machines.report_state(
             ["raft.state", "desk", "states", "REPAIR", plan]
         )
