@@ -31,6 +31,7 @@ try:
 except ImportError:
     from pyraft_fast.machines._values.value_type import ValueType as Form
 from pyraft_fast.machines._versions.schemas.schema import describe
+from pyraft_fast._native._entry_level import begin_entry, end_entry
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
 Rank = enum.IntEnum("Rank", {"LOW": -1, "HIGH": 1})
 
@@ -42,7 +43,10 @@ for declarations, kind, value, key_kind, key in json.load(sys.stdin):
     except ValueError:
         print("refused")
         continue
-    found = [stored, form.reply(value, True), form.plain(value)]
+    begin_entry(12)  # from level 13, an argument marks its records in more ways
+    argument = form.plain(value)
+    end_entry()
+    found = [stored, form.reply(value, True), argument]
     with contextlib.suppress(TypeError):  # pydantic cannot write a set as a key
         found.append(form.reply(value, False))
     print(json.dumps([*map(repr, found), keys.name(eval(key)), describe(form.codec)]))

@@ -10,7 +10,7 @@ from tests.sim.patches import slow_loads
 from tests.unit.machines.bench import machine
 
 
-def release(**values):
+def release(accepts=(), **values):
     def put(self) -> None:
         for name, kind in values.items():
             getattr(self, name).update({n: kind() for n in range(100)})
@@ -19,7 +19,7 @@ def release(**values):
         return len(self.notes)
 
     fields = {name: dict[int, kind] for name, kind in values.items()}
-    return [machine(fields, {"put": write(put), "count": read(count)})]
+    return [machine(fields, {"put": write(put), "count": read(count)}, accepts=accepts)]
 
 
 def test_a_field_returns_after_a_rollback_while_a_leader_is_elected(monkeypatch) -> None:
@@ -35,7 +35,7 @@ def test_a_field_returns_after_a_rollback_while_a_leader_is_elected(monkeypatch)
             cluster.client(node).call("checkpoint")
         cluster.kill(*cluster.nodes)
         for node in cluster.nodes:
-            cluster.start(node, machines=release(t=new, notes=str))
+            cluster.start(node, machines=release(["old values of notes"], t=new, notes=str))
         cluster.wait_ready()
         assert {cluster.client(node).call("m.count") for node in cluster.nodes} == {100}
 

@@ -46,7 +46,7 @@ def test_a_change_that_may_matter_needs_consent_if_outcomes_cannot_tell(
 
 
 def test_a_replay_of_handlers_below_level_13_needs_consent(restore: Callable[..., None]) -> None:
-    with pytest.raises(StorageError, match=r"before level 13.*--accept-changes"):
+    with pytest.raises(StorageError, match=r"lacks comparable outcomes.*--accept-changes"):
         restore(accepts_changes=False, unchecked_count=1, has_old_outcomes=True)
     restore(accepts_changes=True, unchecked_count=1, has_old_outcomes=True)
 

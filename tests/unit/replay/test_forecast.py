@@ -28,12 +28,17 @@ def test_a_migration_that_drops_a_field_of_a_record_says_so() -> None:
     assert found["refused"] == []
 
 
-def test_a_member_that_gets_another_name_is_listed() -> None:
-    """The author may have meant to respell CANCELED, and to insert a member before it."""
-    old, new = Enum("State", "BOOKED CANCELED"), Enum("State", "BOOKED ARRIVED CANCELLED")
+@pytest.mark.parametrize(
+    ("members", "verdict"),
+    [
+        ("BOOKED CANCELLED", "has other names   CANCELED to CANCELLED"),
+        ("BOOKED ARRIVED CANCELLED", "would be misread   1 item"),
+    ],
+)
+def test_a_member_that_gets_another_name_is_listed(members, verdict) -> None:
+    old, new = Enum("State", "BOOKED CANCELED"), Enum("State", members)
     bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old.CANCELED))
-    changes = forecast(bench.store, bench.versions, {})["changes"]
-    assert "has other names   CANCELED to ARRIVED" in changes[1]
+    assert verdict in forecast(bench.store, bench.versions, {})["changes"][1]
 
 
 def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
