@@ -26,12 +26,14 @@ from msgspec import Meta, Struct
 from pydantic import BaseModel
 UTC = timezone.utc
 import contextlib, enum, json, sys
-try:
+try:  # release 0.5
     from pyraft_fast.machines._forms import Form
+    from pyraft_fast.machines._versions.schema import describe
+    begin_entry = end_entry = lambda *level: None
 except ImportError:
+    from pyraft_fast._native._entry_level import begin_entry, end_entry
     from pyraft_fast.machines._values.value_type import ValueType as Form
-from pyraft_fast.machines._versions.schemas.schema import describe
-from pyraft_fast._native._entry_level import begin_entry, end_entry
+    from pyraft_fast.machines._versions.schemas.schema import describe
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
 Rank = enum.IntEnum("Rank", {"LOW": -1, "HIGH": 1})
 

@@ -40,6 +40,7 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
     *_, purge, replace_backups = blocks("backup.md", "sh")
     *_, session = blocks("backup.md", "console")
     check, shown = session.removeprefix("$ ").split("\n", 1)
+    search = check.removesuffix(" | wc -l")
     path = os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"]
 
     def run(lines: str) -> str:
@@ -61,7 +62,7 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
             run(f"{save_all}; mkdir backups; pyraft-fast backup 127.0.0.1:5010 backups/old.backup")
         with Client(cluster.nodes[0].addr) as client:  # closing a client drops its stored answers
             client[People].remove(1)
-        places = {(Path(file).parent.name, Path(file).suffix) for file in run(check).split()}
+        places = {(Path(file).parent.name, Path(file).suffix) for file in run(search).split()}
         assert places == {
             *((node, kind) for node in ("n1", "n2", "n3") for kind in (".wal", ".dat")),
             ("backups", ".backup"),
@@ -71,7 +72,7 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
         run(replace_backups)
         assert run(check) == shown
 
-        assert "clean.backup" in run(check.replace("ann@", "bob@"))
+        assert "clean.backup" in run(search.replace("ann@", "bob@"))
         for node in cluster.nodes:
             node.kill()
         cluster.start()
