@@ -86,7 +86,7 @@ def _take_key(stores: list[Store], touched: DirtyKeys, key: Hashable) -> bytes:
     if packed is None:
         raise CommandError(
             f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes; larger values move "
-            "after RAFT.UPGRADE in both groups"
+            "once both groups have the same level"
         )
     return packed
 

@@ -184,7 +184,7 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
 def _upgrade_delays(
     own: list[str], groups: list[dict[str, Any]], infos: dict[str, Info]
 ) -> list[str]:
-    """What the rise of the level waits for in each group. Older releases do not tell."""
+    """Say what the rise of the level waits for in each group. Older releases do not tell."""
 
     def delay(addresses: list[str]) -> str:
         told = (infos[address].get("raft_level_delay") for address in addresses)

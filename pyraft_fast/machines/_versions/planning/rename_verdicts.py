@@ -65,7 +65,7 @@ def question(own: Changes, others: Sequence[Changes]) -> str:
         return (
             f"this release lacks the machine {_listed(lost)}, and {_listed(new)} starts empty. If "
             f"the class was renamed, {keeping_name(lost[0])}. Otherwise first deploy a release "
-            "with neither of them, and send RAFT.UPGRADE"
+            "with neither of them"
         )
 
     own_added = {own.named(path): line for path, line in own.added.items()}
