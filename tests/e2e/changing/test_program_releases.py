@@ -280,6 +280,7 @@ def tagged(version: int, *fields: Any, earlier: Any = ()) -> Any:
         return self.items
 
     add.__annotations__["item"] = item
+    every.__annotations__["return"] = dict[str, item]
     body = {"add": write(add), "every": read(every)}
     return machine({"items": dict[str, item]}, body, version=version, earlier=earlier)
 
@@ -303,7 +304,7 @@ def test_generated_defaults_are_made_once_on_every_path(tmp_path: Path) -> None:
             pipeline.multi()
             pipeline.execute_command("m.add", "multi", json).execute()
         items = node.sync[second].every()
-        assert len({one["id"] for one in items.values()}) == 4
+        assert len({one.id for one in items.values()}) == 4
         shutil.copytree(tmp_path, crashed := tmp_path.with_name(f"{tmp_path.name}-crashed"))
     with RaftNode("1", f"127.0.0.1:{port}", folder=crashed, machines=[second]) as node:
         assert node.sync[second].every() == items
