@@ -191,7 +191,9 @@ class _Search:
                     if mistake := self._mistake_of_call(module, factory, []):
                         yield mistake, field
                     meanings += self._reached.meanings(module, factory)
-            for meaning in meanings if self._depth < FACTORIES_MAX else ():
+            if self._depth >= FACTORIES_MAX:
+                continue
+            for meaning in meanings:
                 if not isinstance(meaning, str) and isinstance(meaning[1], CALLABLES):
                     reached = Reached(self._names, [meaning], [])
                     search = _Search(self._names, self._code, reached, self._depth + 1)

@@ -122,8 +122,9 @@ class LevelRise:
 
     def delay(self) -> str:
         """Say what the rise waits for, or return "" if all groups have the newest level."""
-        cause = next(self._causes(), "")
-        return cause and f"the rise to level {LEVEL} waits for {cause}"
+        if cause := next(self._causes(), ""):
+            return f"the rise to level {LEVEL} waits for {cause}"
+        return ""
 
     def _causes(self) -> Iterator[str]:
         """Yield what the rise waits for, beginning with whatever needs an operator."""
